@@ -11,7 +11,7 @@ from controlplane.heard_nodes import HeardNodes
 from controlplane.leadership import Leadership
 from controlplane.metrics.advice import Advice
 from controlplane.metrics.latest import Latest, Totals
-from controlplane.metrics.workloads import Workloads
+from controlplane.metrics.workloads import TURN_MIN, Workloads
 from controlplane.pace import Pace
 from controlplane.proposer import not_yet
 from controlplane.raft.log import Log, LogStatus, Role
@@ -246,8 +246,13 @@ class Leader:
                 await self._clock.sleep(TICK_MS / 1000)
             took = self._clock.monotonic() - started
             rest = min(took * REST_PER_PASS, self.pace.patience * TICK_MS / 1000)
-            self._rests_until = started + took + rest
+            self._rests_until = started + took + (rest if self._may_rest() else 0)
             await self._clock.sleep(max(PAUSE_MS / 1000, took * PAUSE_PER_PASS))
+
+    def _may_rest(self) -> bool:
+        """Not if sampling takes several passes: counts of requests would expire unseen."""
+        services = self._state.services.values()
+        return sum(one.spec.autoscale is not None for one in services) <= TURN_MIN
 
     async def _one_pass(self) -> None:
         """Run the reconcilers and propose their commands; then the scheduler and its commands."""
