@@ -4,7 +4,7 @@ version of `apply`'s rules.
 While servers run different releases, the cluster uses the newest rules that all of them support.
 """
 
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from functools import lru_cache
 from typing import Final
 
@@ -23,7 +23,7 @@ from controlplane.state.tables import RULES, State
 from controlplane.state.vocabulary import SINCE, agreed, lacking
 from orb.address_blocks import OFF
 from orb.clock import Clock
-from orb.errors import Unavailable, Unknown
+from orb.errors import OrbError, Unavailable, Unknown
 from orb.logs import Logger
 
 AUTHOR: Final = "leader"
@@ -39,6 +39,30 @@ log = Logger("server")
 upgrade_log = Logger("upgrade")
 
 
+class _Attempts:
+    """When to propose a setting. The cause of a failure may end without a change of the status."""
+
+    def __init__(self, agreement: Log, clock: Clock) -> None:
+        self._agreement, self._clock = agreement, clock
+        self._failures = 0
+
+    async def statuses(self) -> AsyncIterator[LogStatus]:
+        """Yield the status after each change, and a while after each failure."""
+        async for status in self._agreement.changes():
+            self._failures = repeated = 0
+            yield status
+            while repeated < self._failures:
+                repeated = self._failures
+                await self._clock.sleep(AGAIN_AFTER_S)
+                yield self._agreement.status()
+
+    def failed(self, logger: Logger, what: str, error: OrbError) -> None:
+        """Plan another attempt. Only the first failure of a series is logged."""
+        if not self._failures:
+            logger.warning(what, why=error.message)
+        self._failures += 1
+
+
 async def agree_on_identity(
     agreement: Log,
     state: State,
@@ -47,7 +71,8 @@ async def agree_on_identity(
     choose: Callable[[], Awaitable[str]],
 ) -> None:
     """Give the cluster the chosen identity if it has none; returns once it has one."""
-    async for status in agreement.changes():
+    attempts = _Attempts(agreement, clock)
+    async for status in attempts.statuses():
         if state.cluster:
             return
         if status.role is not Role.LEADER or state.rules < RULES_MIN:
@@ -55,8 +80,7 @@ async def agree_on_identity(
         try:
             await proposer.propose(NameCluster(identity=await choose()), author=AUTHOR)
         except (Unavailable, Unknown) as error:
-            identity_log.warning("the cluster has no identity yet", why=error.message)
-            await clock.sleep(AGAIN_AFTER_S)
+            attempts.failed(identity_log, "the cluster has no identity yet", error)
 
 
 async def agree_on_recovery(
@@ -64,7 +88,8 @@ async def agree_on_recovery(
 ) -> None:
     """Record this server's recovery *identity*, unless it is empty; returns once it is known."""
     command = NoteRecovery(identity=identity)
-    async for status in agreement.changes():
+    attempts = _Attempts(agreement, clock)
+    async for status in attempts.statuses():
         if not identity or identity in state.recoveries:
             return
         if status.role is not Role.LEADER or lacking(command, agreed(state)):
@@ -72,16 +97,16 @@ async def agree_on_recovery(
         try:
             await proposer.propose(command, author=AUTHOR)
         except (Unavailable, Unknown) as error:
-            identity_log.warning("the recovery is not recorded yet", why=error.message)
-            await clock.sleep(AGAIN_AFTER_S)
+            attempts.failed(identity_log, "the recovery is not recorded yet", error)
 
 
 async def agree_on_networks(
-    agreement: Log, state: State, proposer: Proposer, config: ServerConfig
+    agreement: Log, state: State, proposer: Proposer, clock: Clock, config: ServerConfig
 ) -> None:
     """While this server leads, apply its configured networks to the cluster. Never returns."""
     refused: dict[str, None] = {}
-    async for status in agreement.changes():
+    attempts = _Attempts(agreement, clock)
+    async for status in attempts.statuses():
         if status.role is not Role.LEADER:
             continue
         for command in _missing(state, config):
@@ -90,7 +115,7 @@ async def agree_on_networks(
             try:
                 answer = await proposer.propose(command, author=config.name)
             except (Unavailable, Unknown) as error:
-                log.warning("a network is not agreed on yet", why=error.message)
+                attempts.failed(log, "a network is not agreed on yet", error)
                 continue
             if isinstance(answer, Refused):
                 refused[command.network] = None
@@ -122,7 +147,8 @@ def _has_all(known: frozenset[str], needed: frozenset[str] | None) -> bool:
 async def agree_on_rules(agreement: Log, state: State, proposer: Proposer, clock: Clock) -> None:
     """Raise the version of the rules when this server leads and all members support a newer one."""
     told: dict[str, Software | None] = {}
-    async for status in agreement.changes():
+    attempts = _Attempts(agreement, clock)
+    async for status in attempts.statuses():
         if status.role is not Role.LEADER:
             continue
         for member in status.members:
@@ -135,8 +161,7 @@ async def agree_on_rules(agreement: Log, state: State, proposer: Proposer, clock
         try:
             await proposer.propose(command, author=AUTHOR)
         except (Unavailable, Unknown) as error:
-            upgrade_log.warning("new features could not be enabled yet", why=error.message)
-            await clock.sleep(AGAIN_AFTER_S)
+            attempts.failed(upgrade_log, "new features could not be enabled yet", error)
 
 
 def known_to_all(status: LogStatus) -> SetRules | None:

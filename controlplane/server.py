@@ -228,7 +228,7 @@ class Server:
                         "status": tell_status(self._config, self._log, self._manager),
                         "second cluster": stop_if_second(self._log, self._state),
                         "networks": agree_on_networks(
-                            self._log, self._state, self._proposer, self._config
+                            self._log, self._state, self._proposer, self._clock, self._config
                         ),
                         "rules": agree_on_rules(
                             self._log, self._state, self._proposer, self._clock
