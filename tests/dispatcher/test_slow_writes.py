@@ -1,6 +1,7 @@
 """Slow writes neither keep routes from healthy proxies, nor are those proxies blamed for them."""
 
 import asyncio
+import sys
 from dataclasses import replace
 from functools import partial
 from unittest.mock import Mock
@@ -69,3 +70,20 @@ def test_the_time_of_proxies_begins_when_the_leader_has_sent_the_routes():
     run(proxies.get_new_routes())
     assert max(proxies.got.values()) == pytest.approx(15)
     assert proxies.late == {"n0": pytest.approx(25, abs=1)}
+
+
+def test_a_waiting_session_does_not_keep_its_last_message():
+    written, unused = [], [object()]
+
+    async def write(message):
+        written.append(message)
+
+    async def references():
+        dispatcher = Scene(a_state_with(node := a_node("n1"))).dispatcher
+        session = await dispatcher.enter(node.facts, [], "")
+        speaking = _SessionStream(dispatcher, session).speak(Mock(write=write))
+        ended, _ = await asyncio.wait([asyncio.ensure_future(speaking)], timeout=1)
+        assert not ended
+        return sys.getrefcount(written[-1]) - sys.getrefcount(unused[-1])
+
+    assert run(references()) == 0  # messages allow no weak references
