@@ -56,13 +56,17 @@ def _reached(chains: _Chains, sender: _Sender) -> Iterator[tuple[Rule, bool]]:
     while waiting:
         name, is_chosen = waiting.pop()
         gone: set[frozenset[Condition]] = set()  # the conditions under which it has left the chain
+        alone: set[frozenset[Condition]] = set()  # those under which all but Compose have left it
         for rule in chains.get(name, ()):
             left = frozenset(one for one in rule.conditions if not _always_holds(one, sender))
             if frozenset() in gone or left in gone:
                 continue
             if rule.target in {"RETURN", "ACCEPT"}:
                 gone.add(left)
-            is_for_compose = is_chosen or any(map(_chooses_compose, rule.conditions))
+                if sender is _COMPOSE:
+                    alone.update(left - {one} for one in left if _chooses_others(one))
+            is_alone = frozenset() in alone or left in alone
+            is_for_compose = is_chosen or is_alone or any(map(_chooses_compose, rule.conditions))
             yield rule, is_for_compose
             step = rule.target, is_for_compose
             if step not in seen and all(map(_may_hold, rule.conditions)):
@@ -93,6 +97,12 @@ def _chooses_compose(condition: Condition) -> bool:
     if option == "-s":
         return not is_negated and is_within(value, _DOCKER_POOL)
     return not is_negated and option == "-i" and value.startswith("br")
+
+
+def _chooses_others(condition: Condition) -> bool:
+    """Whether it holds for all senders but the containers of Compose."""
+    opposite = condition._replace(is_negated=not condition.is_negated)
+    return _chooses_compose(opposite) and _always_holds(opposite, _COMPOSE)
 
 
 def _may_hold(condition: Condition) -> bool:

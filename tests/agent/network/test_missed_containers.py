@@ -98,3 +98,25 @@ def test_a_rule_does_not_count_if_an_earlier_one_takes_its_packets(
 
 def test_a_rule_for_orb_in_a_chain_for_compose_does_not_end_the_warning():
     assert told(f"{USER} -i br-+ -j out", "out -i orb-+ -j DROP", "out -j DROP") == [WARNING]
+
+
+@pytest.mark.parametrize("verdict", ["RETURN", "ACCEPT"])
+@pytest.mark.parametrize(
+    ("condition", "is_named"),
+    [
+        ("! -i br-+", True),
+        ("! -s 172.16.0.0/12", True),
+        (f"{LAN} ! -i br+ -m conntrack --ctstate NEW", True),
+        ("! -i br-lan", False),
+        ("! -i eth0", False),
+        ("! -s 172.18.0.7/32", False),
+        ("! -s 172.16.0.0/12 -i eth0", False),
+    ],
+)
+def test_a_limit_is_for_compose_if_all_others_have_left_the_chain(verdict, condition, is_named):
+    others, limit = f"{condition} -j {verdict}", f"{LAN} -j DROP"
+    rules = f"{USER} {others}", f"{USER} {limit}"
+    assert (WARNING in told(*rules)) == is_named
+    assert (WARNING in told(f"{USER} -j out", f"out {others}", f"out {limit}")) == is_named
+    assert WARNING not in told(*reversed(rules))
+    assert WARNING not in told(f"{USER} -i orb-+ {limit}", *rules)
