@@ -132,6 +132,7 @@ class Prober:
         return True
 
     async def _ask(self, check: Healthcheck) -> None:
+        began = self._passed()
         try:
             well, answer = await self._runtime.probe(self._task, check.test, check.timeout_ms)
         except RuntimeFailure as failure:
@@ -154,8 +155,9 @@ class Prober:
         else:
             now = self._passed()
             since = now if self._since is None else self._since
+            answer = answer or "no answer"
             self.health = verdict.fail(
-                check, self.health, answer or "no answer", started_at=since, now=now
+                check, self.health, answer, started_at=since, now=now, took_ms=now - began
             )
 
     async def _reach(self, check: Healthcheck) -> None:

@@ -45,6 +45,8 @@ class Health:
     """Probes since its start, while it was never ready."""
     counted_at: Millis | None = None
     """When a failure was last counted."""
+    probed_ms: int = 0
+    """How long the probes of the counted failures took together."""
     answer: str = ""
     """The output of the last failed probe; empty after a success."""
 
@@ -83,20 +85,27 @@ def succeed(health: Health) -> Health:
 
 
 def fail(
-    check: Healthcheck, health: Health, answer: str, *, started_at: Millis, now: Millis
+    check: Healthcheck,
+    health: Health,
+    answer: str,
+    *,
+    started_at: Millis,
+    now: Millis,
+    took_ms: int = 0,
 ) -> Health:
     """Record a failure or a timeout. An assumed port only delays the start."""
     is_late = health.was_ready or now - started_at >= ASSUMED_WITHIN_MS
     if check.test[:1] == ("TCP",) and check.test[-1] == ASSUMED and is_late:
         return succeed(health)
     failed = replace(health, asked=health.asked + 1, answer=answer)
-    if not _counts(check, health, started_at, now):
+    if not _counts(check, health, started_at, now, took_ms):
         return failed
     failures = health.failures + 1
     if not is_declared(check) and now - started_at >= SETTLED_MS:
         failures = min(failures, check.retries - 1)
     ready = health.ready and failures < max(1, check.retries - 1)
-    return replace(failed, failures=failures, counted_at=now, ready=ready)
+    probed_ms = health.probed_ms + took_ms
+    return replace(failed, failures=failures, counted_at=now, probed_ms=probed_ms, ready=ready)
 
 
 def is_dead(check: Healthcheck, health: Health) -> bool:
@@ -120,9 +129,14 @@ def is_declared(check: Healthcheck) -> bool:
     return check.start_period_ms != UNTIL_FIRST_SUCCESS_MS
 
 
-def _counts(check: Healthcheck, health: Health, started_at: Millis, now: Millis) -> bool:
+def _counts(
+    check: Healthcheck, health: Health, started_at: Millis, now: Millis, took_ms: int
+) -> bool:
     if health.was_ready:
         is_often = not health.ready and not is_declared(check)
         return not is_often or now - (health.counted_at or 0) >= check.interval_ms
     over = started_at + check.start_period_ms
-    return now - max(over, health.counted_at or over) >= check.interval_ms
+    # Docker begins each interval when a probe has ended, also the last one of the start period.
+    probed_ms = health.probed_ms + took_ms * (2 if check.start_period_ms else 1)
+    by_docker = over + (health.failures + 1) * check.interval_ms + probed_ms
+    return now >= by_docker and now - max(over, health.counted_at or over) >= check.interval_ms

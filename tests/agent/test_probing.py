@@ -132,3 +132,37 @@ def test_a_new_database_is_not_ready_before_docker_would_ask_unless_its_port_is_
         asking.cancel()
 
     run(main())
+
+
+class Loading(FakeRuntime):
+    """Its tasks accept connections, but do not answer yet."""
+
+    async def probe(
+        self, task: TaskId, test: Sequence[str], timeout_ms: Millis
+    ) -> tuple[bool, str]:
+        await self._clock.sleep(timeout_ms / 1_000)
+        return False, f"{task}: no answer to {test}"
+
+
+@pytest.mark.parametrize(
+    ("interval", "timeout", "start_period", "by_docker"),
+    [(30, 30, 0, 180), (30, 10, 0, 120), (5, 30, 0, 105), (30, 30, 41, 250)],
+)
+def test_a_start_with_slow_probes_has_as_much_time_as_under_docker(
+    interval: int, timeout: int, start_period: int, by_docker: int
+) -> None:
+    async def main() -> None:
+        clock = LoopClock()
+        prober = Prober(Loading(clock), clock, TaskId(1), ready=False)
+        prober.begin(clock.now())
+        check = replace(
+            CHECK,
+            interval_ms=Millis(interval * 1_000),
+            timeout_ms=Millis(timeout * 1_000),
+            start_period_ms=Millis(start_period * 1_000),
+        )
+        began = clock.monotonic()
+        await prober.until_dead(check, lambda: None)
+        assert by_docker <= clock.monotonic() - began <= by_docker + timeout + 5
+
+    run(main())
