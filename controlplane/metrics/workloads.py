@@ -135,6 +135,8 @@ class Workloads:
             more = 0 if old is None else sessions - old.under_way
             arrived = max(0, requests + more) / seconds
             proxies[node] = ProxyCount(now, arrived, sessions)
+            if arrived or sessions:  # on a slow leader, the count may expire before a sample
+                self._records[service].workload.idle_since_s = None
 
     def waiting(
         self, service: ServiceKey, amount: float | None, most: int | None, now: Millis

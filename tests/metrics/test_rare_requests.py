@@ -47,3 +47,10 @@ def test_a_request_between_two_samples_ends_the_idle_time() -> None:
     world.workloads.counted(NodeName("n1"), [FAST], world.now)
     wait(world, 3_000)
     assert world.workloads.known[WEB].idle_since_s is None
+
+
+def test_a_request_ends_the_idle_time_although_no_pass_runs_before_its_count_expires() -> None:
+    world = World(BY_REQUESTS)
+    world.workloads.counted(NodeName("n1"), [FAST], world.now)
+    wait(world, 8_000)
+    assert world.workloads.known[WEB].idle_since_s == world.now / 1000
