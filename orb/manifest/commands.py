@@ -74,7 +74,7 @@ def _test(node: Node, context: Context) -> tuple[str, ...] | None:
         )
         return None
     if words[0] == "CMD-SHELL" and len(words) > 2:
-        message = f"the shell runs {excerpt(words[1])} only: the other words are its $0, $1, …"
+        message = f"the shell runs {excerpt(words[1])} only: Orb ignores the other words"
         context.problems.warn(node.place, message, "Write the whole line as one text.")
         words = words[:2]
     if len(words) == 1 and words[0] != "NONE":
