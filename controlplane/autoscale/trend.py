@@ -20,6 +20,8 @@ _NOISE_MEMORY: Final = 1 / 64
 """The weight of a new sample in the moving average that estimates the noise."""
 _JUMP: Final = 9.0
 """A squared difference counts at most as this multiple of the noise, which excludes jumps."""
+_SPIKES_WITHIN: Final = 32
+"""Spikes that return within so many samples count as noise."""
 _SECOND_DIFFERENCE: Final = 6.0
 """The variance of `a - 2 b + c`, if a, b and c have the variance 1; a steady trend cancels out."""
 
@@ -129,9 +131,16 @@ class Trend:
         found = (oldest - 2 * middle + newest) ** 2 / _SECOND_DIFFERENCE
         if not self._noise:
             return least or found  # after a series of zeros, the first load is a jump, not noise
-        if all(value * value < self._noise for _, value in self._samples[-RISES_MIN:]):
+        if self._has_load_gone():
             return least  # the noise of a far higher load would hide all changes for hours
         return self._noise + _NOISE_MEMORY * (min(found, _JUMP * self._noise) - self._noise)
+
+    def _has_load_gone(self) -> bool:
+        """Whether the newest samples are below the noise, and not just between two spikes."""
+        if any(value * value >= self._noise for _, value in self._samples[-RISES_MIN:]):
+            return False
+        high = sum(value * value >= self._noise for _, value in self._samples[-_SPIKES_WITHIN:])
+        return not 0 < high < RISES_MIN
 
     def _longest(self) -> Line:
         """The line of the longest window that agrees with its newest samples."""
