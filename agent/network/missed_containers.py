@@ -65,7 +65,7 @@ def _reached(chains: _Chains, sender: _Sender) -> Iterator[tuple[Rule, bool]]:
                 gone.add(left)
                 if sender is _COMPOSE:
                     alone.update(left - {one} for one in left if _chooses_others(one))
-            is_alone = frozenset() in alone or left in alone
+            is_alone = any(each <= left for each in alone)
             is_for_compose = is_chosen or is_alone or any(map(_chooses_compose, rule.conditions))
             yield rule, is_for_compose
             step = rule.target, is_for_compose

@@ -120,3 +120,9 @@ def test_a_limit_is_for_compose_if_all_others_have_left_the_chain(verdict, condi
     assert (WARNING in told(f"{USER} -j out", f"out {others}", f"out {limit}")) == is_named
     assert WARNING not in told(*reversed(rules))
     assert WARNING not in told(f"{USER} -i orb-+ {limit}", *rules)
+
+
+def test_a_limit_may_be_narrower_than_the_rule_by_which_all_others_have_left():
+    others = f"{USER} ! -i br-+ -p tcp -j RETURN"
+    assert WARNING in told(others, f"{USER} {LAN} -p tcp -j DROP")
+    assert WARNING not in told(others, f"{USER} {LAN} -p udp -j DROP")
