@@ -128,6 +128,8 @@ def _unknown(state: State, asked: Asked) -> NotFound:
         )
     known = {key.service for key in state.services} | {key.app for key in state.apps}
     known |= {f"{key.app}.{key.service}" for key in state.services}
+    if asked.kind == "node":
+        known.clear()
     known.update(state.nodes if asked.kind in {"", "node"} else ())
     stem = asked.name.partition("/")[0]
     what = asked.kind or "service, replica, node or app"

@@ -91,6 +91,11 @@ def test_an_ambiguous_or_malformed_name_is_explained(
             "`orbctl get replicas db` lists them",
         ),
         (
+            Asked("", "dbb", "node"),
+            "there is no node 'dbb'",
+            "`orbctl get nodes` lists what there is",
+        ),
+        (
             Asked("", "xyzzy", "app"),
             "there is no app 'xyzzy'",
             "`orbctl get services` lists what there is",
