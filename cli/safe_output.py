@@ -82,6 +82,9 @@ class HarmlessStream(io.TextIOBase):
         self.has_failed = False
         """Whether a write has raised OSError."""
 
+    def __del__(self) -> None:
+        """Do not flush: the stream may be closed, and since Python 3.13 that prints a traceback."""
+
     @property
     def buffer(self) -> BinaryIO:
         """The unfiltered stream, for command output or files."""
