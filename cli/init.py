@@ -31,6 +31,7 @@ from cli.formatting import count, plain
 from cli.screen import note
 from orb.config_kinds import CLIENT_PORT, parse_name, parse_server
 from orb.errors import Conflict, InvalidInput
+from orb.file_permissions import reachable
 from orb.tls import COMMON_NAME_MAX, Identity, cluster_mark
 
 FORGOTTEN_TOO = (
@@ -167,7 +168,7 @@ def _known(name: str, certificates: Path, ca: Path) -> Context | None:
     """The context with that name, if any. Raises Conflict if it belongs to another cluster, which
     must never receive commands for this one."""
     known = next((each for each in all_contexts() if each.name == name), None)
-    if known is None or not known.certificates.is_dir():
+    if known is None or not reachable(known.certificates).is_dir():
         return None
     is_beside = known.certificates.parents[1:2] == certificates.parents[1:2]
     if not is_beside and not _are_equal(ca, known.certificates / "ca.pem"):

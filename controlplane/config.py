@@ -36,6 +36,7 @@ from orb.config_kinds import (
     parse_server,
 )
 from orb.errors import InvalidInput, NotFound
+from orb.file_permissions import reachable
 from orb.ids import ServerName
 from orb.logs import LogFormat, LogLevel
 from orb.routes import SERVICE_NETWORK, service_network
@@ -223,8 +224,8 @@ def _check(config: ServerConfig) -> None:
         )
     if config.in_memory and len(config.servers) > 1:
         raise InvalidInput("`in-memory` needs a single server, but `servers` names more")
-    if config.acme_ca is not None and not config.acme_ca.is_file():
-        raise NotFound(f"`acme-ca` names the file {config.acme_ca}, which does not exist")
+    if config.acme_ca is not None:
+        _check_acme_ca(config.acme_ca)
     if config.in_memory and config.join:
         raise InvalidInput("`in-memory` and `join` exclude each other")
     _check_places(config)
@@ -245,6 +246,14 @@ def _is_deleted_at_stop(folder: Path) -> bool:
     real = Path(os.path.realpath(folder))
     found = (mounts[str(each)] for each in (real, *real.parents) if str(each) in mounts)
     return bool(_PRIVATE_TMP.search(next(found, b"")))
+
+
+def _check_acme_ca(path: Path) -> None:
+    try:
+        if not reachable(path).is_file():
+            raise NotFound(f"`acme-ca` names the file {path}, which does not exist")
+    except OSError as error:
+        raise InvalidInput(f"`acme-ca`: {path} cannot be read: {error.strerror}") from None
 
 
 def _check_places(config: ServerConfig) -> None:

@@ -94,6 +94,18 @@ def keep_key_private(key: Path) -> None:
         _restrict(key, rights, KEY_RIGHTS)
 
 
+def reachable(path: Path) -> Path:
+    """The path, which need not exist. Raises PermissionError if it is in a closed folder: since
+    Python 3.14, `exists`, `is_file` and `is_dir` say that it is missing then."""
+    try:
+        path.stat()
+    except PermissionError:
+        raise
+    except (OSError, ValueError):
+        pass
+    return path
+
+
 def how_to_read(folder: Path) -> str:
     """The remedy for a folder that this user cannot read. It may be that of a server, which `chown`
     would lock out."""

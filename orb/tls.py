@@ -22,7 +22,7 @@ from orb.certificate_files import (
     write_together,
 )
 from orb.errors import InvalidInput, NotFound
-from orb.file_permissions import how_to_read, keep_key_private
+from orb.file_permissions import how_to_read, keep_key_private, reachable
 from orb.ids import Millis
 
 if TYPE_CHECKING:
@@ -235,7 +235,7 @@ class Authority:
     def load(cls, directory: Path) -> "Authority":
         """The CA kept in *directory*. Raises NotFound, or InvalidInput for damaged files."""
         certificate, key = directory / "ca.pem", directory / "ca-key.pem"
-        if not certificate.is_file() or not key.is_file():
+        if not reachable(certificate).is_file() or not reachable(key).is_file():
             raise NotFound(f"there is no CA in {directory}", remedy="create one with `orbctl init`")
         authority = cls(read_certificate(certificate), read_ca_key(key))
         if authority._certificate.public_key() != authority._key.public_key():

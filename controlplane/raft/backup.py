@@ -21,6 +21,7 @@ from controlplane.raft.segments import REMEDY
 from controlplane.raft.settings import RaftSettings
 from controlplane.raft.storage import FIRST_INDEX, IDENTITY, Storage
 from orb.errors import Conflict, InvalidInput, NotFound, StorageDamaged
+from orb.file_permissions import reachable
 
 ATTEMPTS_MAX: Final = 20
 """If the server creates or deletes a file during each attempt to open them, the backup fails."""
@@ -37,7 +38,7 @@ Listing = Callable[[Path], list[str]]
 def back_up(data: Path, target: Path, listing: Listing = os.listdir) -> int:
     """Copy *data* to the new folder *target*; returns the index of its newest entry. Raises
     NotFound, Conflict, InvalidInput, StorageDamaged or OSError."""
-    if not data.is_dir():
+    if not reachable(data).is_dir():
         raise NotFound(f"there is no folder {data}", remedy="check the option `data`")
     if os.path.lexists(target):
         raise Conflict(f"{target} exists already", remedy="name a new folder for each copy")

@@ -22,6 +22,7 @@ from controlplane.raft.settings import RaftSettings
 from controlplane.raft.snapshots import Configuration, MemberRecord, decode_config, encode_config
 from controlplane.raft.storage import FIRST_INDEX, IDENTITY, Recovered, Storage
 from orb.errors import Conflict, NotFound, StorageDamaged
+from orb.file_permissions import reachable
 from orb.logs import Logger
 from orb.tls import Credentials, common_name, peer_contexts
 
@@ -136,7 +137,7 @@ def recover(
     recovered before StorageDamaged is raised, each time until the server has continued with it.
     Any other refusal changes nothing.
     """
-    if not directory.is_dir():
+    if not reachable(directory).is_dir():
         raise NotFound(f"there is no folder {directory}", remedy="check the option `data`")
     disk = FolderDisk(directory)
     try:
