@@ -19,7 +19,7 @@ from cli.contexts import Context
 from cli.diagnose import PROBE_S, diagnose
 from cli.processes import age_s
 from cli.queries import Unreachable, Unsupported
-from cli.time_limit import TimeLimit
+from cli.time_limit import TimeLimit, raise_if_cancelled
 from orb import errors
 from orb.clock import Clock, SystemClock
 from orb.errors import NoQuorum, OrbError, Unavailable, Unknown
@@ -230,7 +230,7 @@ class Channels:
                 raise patience.other_answer or Unavailable(
                     f"the leader at {self._leader} does not answer from here", remedy=NAME_ALL
                 ) from error
-            if kind is errors.NotLeader:
+            if kind is errors.NotLeader and not self._leader:
                 told.message += await self._why_no_leader(address)
             raise (kind is Unavailable and patience.no_majority) or told from error
         await self._pause(channel, kind, patience)
@@ -249,9 +249,7 @@ class Channels:
     async def _after_closing(self, patience: TimeLimit, *, begun: bool = False) -> None:
         """Wait before the next attempt if another request closed the shared connection, which gRPC
         reports as a cancellation. Raises CancelledError for a real one, and Unavailable."""
-        task = asyncio.current_task()
-        if task is None or task.cancelling():
-            raise asyncio.CancelledError
+        raise_if_cancelled()
         patience.has_lost_answer = True
         if begun or patience.is_over:
             raise Unavailable("the connection to the server was closed", remedy="try again")
@@ -265,7 +263,8 @@ class Channels:
         request = pb.GetRequest(kind="KIND_STATUS", stale=True)
         try:
             reply: pb.GetReply = await ask(request, timeout=WHY_S)
-        except grpc.aio.AioRpcError:
+        except (grpc.aio.AioRpcError, asyncio.CancelledError):
+            raise_if_cancelled()
             return ""
         status = reply.status  # problems of the servers come first; the others are no reason
         is_of_servers = not status.leader or not all(one.healthy for one in status.servers)
@@ -289,17 +288,16 @@ class Channels:
         left = patience.left - PROBE_S if is_retry else CONNECT_S
         connecting = TimeLimit(self._clock, max(min(CONNECT_S, left), CONNECT_AT_LEAST_S))
         while True:
-            named, self._leader = self._leader, ""
-            if named:
+            if named := self._leader:  # it stays set meanwhile: other requests need it too
                 seconds = REDIAL_S if named == self._unreached else connecting.left / 2
                 found = await self._first_ready((named,), seconds)
                 self._unreached = "" if found else named
+                if not found and self._leader == named:
+                    self._leader = ""
             else:
                 found = await self._first_ready(self._servers, connecting.left)
             if found:
                 patience.has_connected = True
-                if named:
-                    self._leader = named
                 return found
             if named:  # the leader has just died, and that server does not know yet: ask the others
                 continue
@@ -343,8 +341,9 @@ def translated(error: grpc.aio.AioRpcError) -> OrbError:
     details = error.details() or error.code().name
     named = _kind(error)
     if named is errors.NotLeader:
+        at = metadata.get("orb-leader")
         return Unavailable(
-            "the servers have no leader",
+            f"the leader at {at} was not reached in time" if at else "the servers have no leader",
             remedy="try again in a moment; `orbctl status --stale` asks any server",
         )
     if named is NoQuorum and not remedy:

@@ -46,7 +46,7 @@ async def execute(client: Client, query: "ExecQuery") -> int:
             return await _converse(stream, query, first)
         finally:
             stream.cancel()  # or the client would keep it, and its connection, until it closes
-    raise Unavailable("the servers have no leader", remedy="try again in a moment")
+    raise Unavailable("the leader was not reached in time", remedy="try again in a moment")
 
 
 async def _converse(stream: "Stream", query: "ExecQuery", first: object) -> int:

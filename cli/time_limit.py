@@ -1,5 +1,7 @@
 """The time that a request has left, and what its attempts have shown."""
 
+import asyncio
+
 from orb.clock import Clock
 from orb.errors import NoQuorum, OrbError
 
@@ -41,3 +43,10 @@ class TimeLimit:
     def is_over(self) -> bool:
         """Whether no time is left."""
         return not self.left
+
+
+def raise_if_cancelled() -> None:
+    """Raise CancelledError if this task is cancelled. gRPC also does so for a closed connection."""
+    task = asyncio.current_task()
+    if task is None or task.cancelling():
+        raise asyncio.CancelledError

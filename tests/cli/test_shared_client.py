@@ -1,0 +1,52 @@
+"""Requests that use one client at the same time."""
+
+import asyncio
+from collections.abc import Sequence
+from unittest.mock import Mock
+
+import pytest
+
+from cli.channels import Channels
+from cli.contexts import Context
+from orb.errors import Unavailable
+from orb.tls import Credentials
+from tests.cli.fake_control import FakeCluster, Loopback, Refusal
+from tests.cli.test_leader_answers import NO_LEADER, OverAfterOnePause, scale
+
+
+@pytest.fixture
+def channels(server: Loopback, certificates: dict[str, Credentials]) -> Channels:
+    folder = certificates["user"].ca.parent
+    context = Context(name="c", servers=(server.address,), certificates=folder)
+    return Channels(context, OverAfterOnePause())
+
+
+async def test_all_go_to_the_leader_while_the_first_still_connects(
+    channels: Channels, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def connect(addresses: Sequence[str], _: float) -> str:
+        await asyncio.sleep(0)
+        return addresses[0]
+
+    monkeypatch.setattr(channels, "_first_ready", connect)
+    channels._leader = "leader"
+    asked = [channels._reachable_server(channels._patience()) for _ in range(3)]
+    assert await asyncio.gather(*asked) == ["leader"] * 3
+
+
+@pytest.mark.usefixtures("patience")
+async def test_a_leader_that_is_named_too_late_is_not_called_missing(
+    channels: Channels, cluster: FakeCluster
+) -> None:
+    cluster.refusals.extend([NO_LEADER, Refusal(error="NotLeader", leader="127.0.0.1:1")])
+    with pytest.raises(Unavailable) as raised:
+        await scale(channels)
+    assert raised.value.message == "the leader at 127.0.0.1:1 was not reached in time"
+
+
+async def test_a_connection_that_another_request_closes_does_not_cancel_the_caller(
+    channels: Channels,
+) -> None:
+    channels._open["s1"] = Mock(unary_unary=lambda *_: Mock(side_effect=asyncio.CancelledError))
+    asked = channels._why_no_leader("s1")
+    assert list(await asyncio.gather(asked, return_exceptions=True)) == [""]
