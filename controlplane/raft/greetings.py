@@ -1,6 +1,6 @@
 """What other servers reported about their programs when they connected."""
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from hashlib import sha256
 from typing import Final
 
@@ -22,6 +22,8 @@ class Greetings:
         self._words: dict[str, frozenset[str]] = {}
         self._removed: dict[str, str] = {}
         """The folders of removed members by name."""
+        self.predecessors: Callable[[str], set[str]] = lambda _peer: set()
+        """The folders of removed servers with the name of a learner that has not answered yet."""
 
     def hello(self, identity: str, address: str, cut: int | None = None, client: str = "") -> Hello:
         """The greeting of this server."""

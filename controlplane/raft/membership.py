@@ -32,6 +32,8 @@ class Membership(Core):
         self._voters: list[str] = []
         self._unknown: list[str] = []
         self._identities: dict[str, str] = {}
+        self._folders: dict[str, set[str]] = {}
+        """By name, the identities in all configurations that were known since the start."""
 
     @property
     def config(self) -> Configuration:
@@ -112,6 +114,9 @@ class Membership(Core):
         self._unknown = [name for name, member in self.config.items() if not member.identity]
         for name in set(self._identities) - set(self.config):
             del self._identities[name]  # the next server with this name has another folder
+        for _, config in self._configs:
+            for name, member in config.items():
+                self._folders.setdefault(name, set()).add(member.identity)
         self.members_changed()
         if self.state == RaftState.LEADER:
             self.meet_followers()
@@ -125,12 +130,21 @@ class Membership(Core):
         for name in set(self.progress) - set(self.config):
             del self.progress[name]
 
+    def predecessors(self, name: str) -> set[str]:
+        """The folders of removed servers with the name of a learner that has not answered yet."""
+        member = self.config.get(name)
+        is_awaited = member is not None and not member.votes and not member.identity
+        return self._folders[name] - {""} if is_awaited else set()
+
     def has_known_folder(self, peer: str, identity: str, message: Message) -> bool:
         """Whether *peer* still has its known folder. A server with an empty one has lost its votes
         and entries, and may neither vote nor count (the paper assumes stable storage)."""
         member = self.config.get(peer)
         if member is None:
             return True
+        is_answer = isinstance(message, AppendReply | SnapshotReply)
+        if not is_answer and identity in self.predecessors(peer):
+            return True  # only an answer shows that it is at the address which was added
         self._identities[peer] = identity
         if member.identity in {"", identity}:
             return True

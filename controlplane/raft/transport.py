@@ -132,14 +132,19 @@ class PeerTransport:
 
     def _meet_successors(self) -> None:
         """Let a machine greet again if it is no longer an impostor: after `server replace`, or
-        when the member with its name is gone.
+        when the member with its name is gone. Also if it has become one, and then the member too if
+        its greeting was overwritten.
 
         That also ends the separate connection to it, which would compete with that to the member.
         """
-        for connection, said in list(self._impostors.items()):
-            name = self._inbound[connection]
-            others = self._hellos_of(name, said).values()
-            if name in self._known and not self._is_impostor(name, said, others):
+        for connection, name in list(self._inbound.items()):
+            said = connection.hello
+            if said is None or name not in self._known:
+                continue
+            is_impostor = self._is_impostor(name, said, self._hellos_of(name, said).values())
+            is_member = said.identity == self._members[name].identity
+            is_overwritten = is_member and self._has_other_folder(name)
+            if is_overwritten or is_impostor != (connection in self._impostors):
                 connection.close()
 
     def _make_links(self) -> None:
@@ -170,7 +175,10 @@ class PeerTransport:
         if name not in self._known:
             return (self._guests[name],)
         file = self.configured[name].address if name in self.configured else ""
-        if file == self._foreign.get(name):
+        predecessors = self.greetings.predecessors(name)
+        if self.greetings.identity(name) in predecessors:
+            return (self._known[name],)
+        if predecessors or file == self._foreign.get(name):
             file = ""
         places = (self._known[name], self.greetings.address(name), file)
         return tuple(dict.fromkeys(place for place in places if place))
@@ -241,8 +249,7 @@ class PeerTransport:
         try:
             async with asyncio.TaskGroup() as group:
                 self._group = group
-                self._keep_links()
-                self._note_moves()
+                self._make_links()
                 await PeerListener(self._server_context, self._inbound_one).run(listeners)
         finally:
             self._group = None

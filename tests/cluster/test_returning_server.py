@@ -1,0 +1,57 @@
+"""A removed server starts with its old folder while a new member with its name is awaited."""
+
+from pathlib import Path
+
+import pytest
+
+from tests.cluster.harness import PATIENCE_SECONDS, Cluster, a_cluster, free_port, patiently
+from tests.cluster.test_members import EXIT_NOT_MEMBER
+
+pytestmark = [pytest.mark.slow]
+
+
+async def remove_a_dead_follower(cluster: Cluster) -> str:
+    leader = await cluster.leader()
+    name = next(one for one in cluster.names if one != leader)
+    await cluster.digests_agree()
+    cluster.kill(name)
+    async with cluster.client() as client:
+        await patiently(lambda: client.remove_server(name))
+    return name
+
+
+async def test_it_does_not_take_the_place_of_its_successor(tmp_path: Path) -> None:
+    with a_cluster(tmp_path) as cluster:
+        name = await remove_a_dead_follower(cluster)
+        ports = (free_port(), free_port())
+        async with cluster.client() as client:
+            await client.add_server(name, *(f"127.0.0.1:{port}" for port in ports))
+        cluster.start(name)
+        await patiently(lambda: cluster.digest(name))
+        old = cluster.processes["old"] = cluster.processes.pop(name)
+        cluster.ports[name] = ports
+        new = f"{name}={cluster.place(name)}"
+        code, told = await cluster.orbctl("server", "add", new, "--timeout=3s")
+        assert (code != 0, "waiting for it at" in told) == (True, True), told
+
+        options = [f"--name={name}", f"--servers={new}", f"--data={tmp_path / 'new'}", "--join"]
+        cluster._run(name, "controlplane", options)
+        code, told = await cluster.orbctl("server", "add", new)
+        assert code == 0, told
+        assert old.wait(PATIENCE_SECONDS) == EXIT_NOT_MEMBER
+        await cluster.digests_agree()
+
+
+@pytest.mark.parametrize("has_moved", [False, True])
+async def test_it_is_a_member_again_at_the_address_that_was_added(
+    tmp_path: Path, *, has_moved: bool
+) -> None:
+    with a_cluster(tmp_path) as cluster:
+        name = await remove_a_dead_follower(cluster)
+        if has_moved:
+            cluster.ports[name] = (free_port(), free_port())
+        async with cluster.client() as client:
+            await client.add_server(name, *(f"127.0.0.1:{port}" for port in cluster.ports[name]))
+            cluster.start(name)
+            await patiently(lambda: client.promote_server(name))
+        await cluster.digests_agree()
