@@ -220,7 +220,7 @@ def events(scope: Scope, *, name: str, output: str, watch: bool, node: str, limi
         meant = await with_container_name(client, query, name)
         own = dotted(name) if meant == query else ""  # else it is a known `container_name`
         if watch:
-            await _for_ever(client, meant, own, output)
+            await _for_ever(client, meant, output, own)
             return
         print_views("events", views := await client.get(meant), output)
         if not views:
@@ -241,7 +241,7 @@ async def _warn_of_unknown(client: "Client", query: Query, name: str) -> None:
                 note(f"warning: {error.message}\n  → {error.remedy}")
 
 
-async def _for_ever(client: "Client", query: Query, name: str, output: str) -> None:
+async def _for_ever(client: "Client", query: Query, output: str, name: str = "") -> None:
     """Print each event once, when it happens; JSON has one per line."""
     newest, is_first = 0, True
     async for views in client.watch(replace(query, after=0)):
