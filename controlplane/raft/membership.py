@@ -143,8 +143,10 @@ class Membership(Core):
         if member is None:
             return True
         is_answer = isinstance(message, AppendReply | SnapshotReply)
-        if not is_answer and identity in self.predecessors(peer):
-            return True  # only an answer shows that it is at the address which was added
+        if identity in self.predecessors(peer) and not (is_answer and self.around.connected(peer)):
+            # Only an answer shows that it is at the address which was added. Without a connection
+            # to that address, it answers what was sent before its removal.
+            return not is_answer
         self._identities[peer] = identity
         if member.identity in {"", identity}:
             return True

@@ -1,5 +1,6 @@
 """A removed server starts with its old folder while a new member with its name is awaited."""
 
+import signal
 from pathlib import Path
 
 import pytest
@@ -55,3 +56,25 @@ async def test_it_is_a_member_again_at_the_address_that_was_added(
             cluster.start(name)
             await patiently(lambda: client.promote_server(name))
         await cluster.digests_agree()
+
+
+async def test_its_late_answers_after_a_pause_do_not_count(tmp_path: Path) -> None:
+    with a_cluster(tmp_path) as cluster:
+        leader = await cluster.leader()
+        name = next(one for one in cluster.names if one != leader)
+        await cluster.digests_agree()
+        old = cluster.processes["old"] = cluster.processes.pop(name)
+        old.send_signal(signal.SIGSTOP)
+        cluster.ports[name] = (free_port(), free_port())
+        new = f"{name}={cluster.place(name)}"
+        async with cluster.client() as client:
+            await patiently(lambda: client.remove_server(name))
+            await client.add_server(name, *(f"127.0.0.1:{port}" for port in cluster.ports[name]))
+        old.send_signal(signal.SIGCONT)
+        await cluster.orbctl("server", "add", new, "--timeout=1s")
+
+        options = [f"--name={name}", f"--servers={new}", f"--data={tmp_path / 'new'}", "--join"]
+        cluster._run(name, "controlplane", options)
+        code, told = await cluster.orbctl("server", "add", new, "--timeout=60s")
+        assert code == 0, told
+        assert old.wait(PATIENCE_SECONDS) == EXIT_NOT_MEMBER
