@@ -150,9 +150,11 @@ def replace(scope: Scope, *, old: str, new: str, yes: bool, timeout: float) -> N
         address = await _join_in_time(client, chosen, leaves, timeout)
         if gone is not None and gone.address == address != str(chosen.place.client):
             note(
-                f"warning: {chosen.name} answers at the old address {address}, not at "
-                f"{chosen.place.client}: keep that machine and its data folder\n"
-                "  → if the old server was started again, stop it for good and repeat this command"
+                f"warning: {chosen.name} answers at the old address {address}: keep that machine "
+                "and its data folder\n"
+                "  → if you started the new server there, nothing is wrong\n"
+                f"  → if {chosen.place.client} is another machine, the old server has "
+                "returned: stop it for good and repeat this command"
             )
         listed = with_new(client.context, address, gone.address if gone else "")
         update_context(client.context, listed)

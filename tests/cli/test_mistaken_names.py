@@ -42,3 +42,4 @@ def test_a_replaced_server_that_returns_is_not_taken_for_the_new_one(
     cluster.status = a_status(servers=(a_server("s1", "leader"), old))
     result = orbctl("server", "replace", "s2", f"s2={host}", "-y")
     assert ("answers at the old address" in result.stderr) == (host != "10.0.0.2")
+    assert ("new server there, nothing is wrong" in result.stderr) == (host != "10.0.0.2")
