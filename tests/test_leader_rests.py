@@ -11,7 +11,7 @@ from tests.test_leader import Placed, Stage, play
 
 
 @pytest.mark.parametrize("count", [50, 300])
-def test_a_single_request_is_sampled_before_its_count_expires(count):
+def test_a_short_burst_is_sampled_before_its_count_expires(count):
     stages, asked = [], set()
     keys = [a_service_key(f"web{number}") for number in range(count)]
 
@@ -33,7 +33,7 @@ def test_a_single_request_is_sampled_before_its_count_expires(count):
         stages.append(stage)
         stage.leader.pace.patience = 8
         await stage.clock.advance(3)
-        counts = [Traffic(service=key, revision=1, requests=1) for key in keys]
+        counts = [Traffic(service=key, revision=1, requests=10) for key in keys]
         stage.leader.measured(counts, stage.clock.now())
         await stage.clock.advance(10)
         assert len(asked) == count
