@@ -48,8 +48,8 @@ class Cost:
     megabytes: float = 0.0
     cpu_seconds: float = 0.0
 
-    def send(self, message: pb.ServerMessage) -> None:
-        self.megabytes += len(message.SerializeToString()) / 1e6
+    def send(self, message: bytes) -> None:
+        self.megabytes += len(message) / 1e6
 
     def __str__(self) -> str:
         return f"{self.megabytes:,.1f} MB, {self.cpu_seconds:.1f} s of CPU"
@@ -89,7 +89,7 @@ def send_routes(routes: Routes, told: int | None, receiver: Receiver, nodes: int
     routes.catch_up()
     for _ in range(nodes):
         for message in routes.messages(told, receiver):
-            cost.send(message)
+            cost.send(message.SerializeToString())
     cost.cpu_seconds = process_time() - began
     return cost
 

@@ -23,7 +23,7 @@ from orb.logs import Logger
 from orb.tls import Identity, created_at, end_of, parse_identity
 
 T = TypeVar("T")
-Context = grpc.aio.ServicerContext[Message, Message]
+Context = grpc.aio.ServicerContext[Message, Message | bytes]
 
 REQUEST_BYTES_MAX: Final = 4 * 1024 * 1024
 """The largest message that a server accepts; a larger one is refused with RESOURCE_EXHAUSTED."""

@@ -63,7 +63,6 @@ from orb.logs import Logger
 from orb.systemd import ServiceManager
 from orb.tls import Credentials, peer_contexts
 from orb.tls_renewal import ends, warn_in_time
-from orb.v1.agent_pb2_grpc import add_AgentsServicer_to_server
 from orb.v1.control_pb2_grpc import add_ControlServicer_to_server
 from orb.v1.server_pb2_grpc import add_ServersServicer_to_server
 from orb.version import VERSION
@@ -276,7 +275,7 @@ class Server:
         calls = OpenCalls()
         service = grpc.aio.server(options=_OPTIONS, interceptors=(calls, self._interceptor))
         add_ControlServicer_to_server(self._control, service)  # type: ignore[no-untyped-call]  # generated
-        add_AgentsServicer_to_server(self._agents, service)  # type: ignore[no-untyped-call]  # generated
+        self._agents.add_to(service)
         add_ServersServicer_to_server(self._copies, service)  # type: ignore[no-untyped-call]  # generated
         _listen(service, self._config, self._certificate, self._rejected)
         await service.start()

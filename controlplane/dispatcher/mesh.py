@@ -6,12 +6,14 @@ nodes keep what they know.
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from heapq import nsmallest
+from itertools import chain, filterfalse, islice
 from typing import Final
 
 from controlplane.dispatcher.mesh_differences import Differences
-from controlplane.dispatcher.mesh_messages import Told, in_messages
-from controlplane.dispatcher.mesh_nodes import Known, encoded
+from controlplane.dispatcher.mesh_messages import Told, in_messages, in_parts
+from controlplane.dispatcher.mesh_nodes import Descriptions, Known, encoded
 from controlplane.dispatcher.mesh_reports import NETWORKS_MAX, checked_part
+from controlplane.dispatcher.versions import after, put_last
 from controlplane.state.kept_databases import may_be_kept
 from controlplane.state.tables import Node, State
 from orb.address_blocks import OFF, span_of, used_part
@@ -26,7 +28,7 @@ NODES_TOLD_OF_SUSPECTS_MAX: Final = 100
 size, and an overloaded leader finds many nodes suspect."""
 FIRST_RELEASE: Final = "the agent runs Orb 0.1, so proxies forward connections: upgrade it"
 
-_Messages = Sequence[pb.ServerMessage]
+_Messages = Sequence[bytes]
 
 
 class Mesh:
@@ -38,8 +40,11 @@ class Mesh:
         self._known: dict[NodeName, Known] = {}
         self._changed: dict[NodeName, int] = {}
         """The version of each node's last change, newest last; includes removed nodes."""
-        self._members: dict[str, dict[NodeName, None]] = {}
-        """The nodes that have or had each network."""
+        self._for_all: dict[NodeName, int] = {}
+        """The same for the changes that all nodes see: blocks, endpoint, key and state."""
+        self._members: dict[str, dict[NodeName, int]] = {}
+        """The same for each network, with the nodes that have or had it."""
+        self._descriptions = Descriptions(self._known, self._members)
         self._machines: dict[str, dict[NodeName, None]] = {}
         """The nodes on each machine. One of their agents manages the firewall for all of them."""
         self._seen: dict[NodeName, Node] = {}
@@ -70,6 +75,7 @@ class Mesh:
         self._known, self._changed, self._members, self._seen = {}, {}, {}, {}
         self._machines, self.unsettled, self._early, self._news = {}, {}, {}, {}
         self._made, self._made_for, self._differences = (), "", Differences()
+        self._for_all, self._descriptions = {}, Descriptions(self._known, self._members)
 
     def count_unreported(self) -> int:
         """The nodes that are expected to report, and have not."""
@@ -104,7 +110,8 @@ class Mesh:
         if known is not None and known.status is NodeStatus.DOWN:
             kept = sum(may_be_kept(self._state, task) for task in self._state.tasks_at(name))
             if kept != known.kept:
-                known.kept, known.at = kept, self._touch(name)
+                known.kept = kept
+                self._touch(name)
 
     def _told_status(self, node: Node) -> NodeStatus:
         is_large, known = len(self._state.nodes) > NODES_TOLD_OF_SUSPECTS_MAX, self._known
@@ -124,7 +131,8 @@ class Mesh:
             known = self._known[name] = Known(blocks, status)
         elif (known.blocks, known.status) == (blocks, status):
             return
-        known.blocks, known.status, known.at = blocks, status, self._touch(name)
+        known.blocks, known.status = blocks, status
+        self._touch(name)
         if self._last_of:
             self._last = max(self._last, _last_address(blocks, self._last_of))
 
@@ -138,13 +146,13 @@ class Mesh:
             self._last, self._last_of = _last_address(blocks, network), network
         return [used_part(network, self._last)]
 
-    def _touch(self, name: NodeName) -> int:
-        if known := self._known.get(name):
-            known.encoded.clear()
+    def _touch(self, name: NodeName, networks: Sequence[str] = ()) -> None:
+        """Count a change of these networks of a node; without any, it concerns all nodes."""
+        self._descriptions.forget(name)
         self.version += 1
-        self._changed.pop(name, None)
-        self._changed[name] = self.version
-        return self.version
+        of_networks = [self._members.setdefault(one, {}) for one in networks]
+        for versions in (self._changed, *(of_networks or [self._for_all])):
+            put_last(versions, name, self.version)
 
     def heard(self, node: NodeName, part: pb.MeshPart) -> bool:
         """Process a node's report. Returns whether other nodes must be told; its own progress is
@@ -166,7 +174,7 @@ class Mesh:
         if part.number != known.settled:
             self.unsettled[node] = None
         if old is None or _outside(old) != _outside(part):
-            known.at = self._touch(node)
+            self._touch(node)
         self._note_machine(node, old, part)
         self._note_networks(node, known, old, part)
         return self.version != before
@@ -211,10 +219,9 @@ class Mesh:
         now = {one.name: one for one in part.networks}
         changed = [name for name in {**was, **now} if was.get(name) != now.get(name)]
         if changed:
-            known.networks.update(dict.fromkeys(changed, self._touch(node)))
-            for name in changed:
-                self._members.setdefault(name, {})[node] = None
-                self._news[name] = None
+            self._touch(node, changed)
+            known.networks.update(dict.fromkeys(changed))
+            self._news.update(dict.fromkeys(changed))
             self._renewed.update(() if old is None else changed)
         if len(known.networks) > 2 * NETWORKS_MAX:
             self._forget_gone(node, known, now)
@@ -225,7 +232,7 @@ class Mesh:
             del known.networks[name], self._members[name][node]
             if not self._members[name]:
                 del self._members[name]
-        known.at = self._touch(node)
+        self._touch(node)
 
     def concerned(self, most: int) -> dict[NodeName, bool]:
         """The nodes of the networks with news since the last call, except for networks with more
@@ -233,17 +240,18 @@ class Mesh:
         news, self._news = self._news, {}
         found: dict[NodeName, bool] = {}
         for network in news:
-            if len(nodes := self._applying(network)) <= most:
+            if len(nodes := self._applying(network, most + 1)) <= most:
                 is_new = network in self._renewed
                 found.update((node, is_new or found.get(node, False)) for node in nodes)
         if not self.is_gathering:
             self._renewed.clear()
         return found
 
-    def _applying(self, network: str) -> Collection[NodeName]:
-        """The nodes on the machines that have a network now."""
-        have = (one for one in self._members.get(network, ()) if network in self._networks_of(one))
-        return dict.fromkeys(mate for one in have for mate in self._on_machine_of(one))
+    def _applying(self, network: str, enough: int | None = None) -> Collection[NodeName]:
+        """The nodes on the machines that have a network now. It may stop once it has *enough*."""
+        known, members = self._known, self._members.get(network, ())
+        have = islice((one for one in members if network in known[one].network_names), enough)
+        return dict.fromkeys(chain.from_iterable(map(self._on_machine_of, have)))
 
     def settle(self) -> list[NodeName]:
         """Find the nodes whose subnets all others have applied since the last call."""
@@ -258,11 +266,11 @@ class Mesh:
         known = self._known.get(node)
         if known is None or known.part is None:
             return True
-        for one in known.part.networks:
-            if one.name not in slowest:
-                slowest[one.name] = nsmallest(2, self._progress(one.name))
-            needed = max(known.at, known.networks[one.name])
-            if any(version < needed for version, name in slowest[one.name] if name != node):
+        for network in known.network_names:
+            if network not in slowest:
+                slowest[network] = nsmallest(2, self._progress(network))
+            needed = max(self._for_all[node], self._members[network][node])
+            if any(version < needed for version, name in slowest[network] if name != node):
                 return False
         known.settled = known.part.number
         return True
@@ -280,10 +288,12 @@ class Mesh:
         known = self._known.get(node)
         return known.network_names if known else frozenset()
 
+    def _settled(self, node: NodeName) -> int:
+        return self._known[node].settled if node in self._known else 0
+
     def owes(self, node: NodeName, told: Told) -> bool:
         """Whether the node must still be told that others have applied its subnets."""
-        known = self._known.get(node)
-        return known is not None and known.settled != told.settled
+        return node in self._known and self._settled(node) != told.settled
 
     def lacks(self, told: Told, way: str) -> bool:
         """Whether there may be something to send."""
@@ -295,9 +305,9 @@ class Mesh:
             return sum(1 for _ in self._differences.nodes_in(self._differing(node, told)))
         return min(self.version - told.version, len(self._state.nodes))
 
-    def messages(self, node: NodeName, told: Told, way: str) -> Iterator[pb.ServerMessage]:
-        """The messages for the agent of *node*; they count as sent. All are built before the first
-        is sent, so that they describe one moment."""
+    def messages(self, node: NodeName, told: Told, way: str) -> Iterator[bytes]:
+        """The serialized messages for the agent of *node*; they count as sent. All are built before
+        the first is sent, so that they describe one moment."""
         may_wait = self.is_gathering and told.checksums and way and not told.way
         if self.part_of(node) is None or may_wait:
             return self._greeting(told, way)
@@ -306,9 +316,7 @@ class Mesh:
         mine = self._networks_on_machine(node)
         made = (self._resumed if told.checksums else self._changes)(node, told, way, mine)
         told.version, told.way, told.networks, told.checksums = self.version, way, mine, b""
-        if made:
-            known = self._known.get(node)
-            made[-1].mesh.settled = told.settled = known.settled if known else 0
+        told.settled = self._settled(node)
         return iter(made)
 
     def _changes(self, node: NodeName, told: Told, way: str, mine: frozenset[str]) -> _Messages:
@@ -317,29 +325,30 @@ class Mesh:
         if is_full:  # all nodes share one complete list; the differences to it follow
             whole, since, had = self._whole(way), self._made_at, frozenset()
         names = self._names(since, mine, had)
-        others = (name for name in names if name != node and name in self._known)
-        found = [encoded(name, self._known[name], mine) for name in others]
-        gone = [name for name in names if name not in self._known]
-        if not (found or gone or is_full or self.owes(node, told)):
+        gone = list(filterfalse(self._known.__contains__, names))
+        for name in (node, *gone):
+            names.pop(name, None)
+        if not (names or gone or is_full or self.owes(node, told)):
             return ()
-        return [*whole, *in_messages(self._head(way, is_full=is_full), found, gone)]
+        found = self._descriptions.of(names, mine)
+        end = pb.Mesh(remove=gone, settled=self._settled(node))
+        return [*whole, *in_messages(self._head(way, is_full=is_full), found, end)]
 
     def _resumed(self, node: NodeName, told: Told, way: str, mine: frozenset[str]) -> _Messages:
         """The first list for an agent that knows most nodes already."""
         groups = self._differing(node, told)
-        found = [
-            encoded(name, self._known[name], frozenset() if name == node else mine)
-            for name in self._differences.nodes_in(groups)
-        ]
-        made = in_messages(self._head(way, is_full=True), found, ())
-        made[-1].mesh.only.CopyFrom(pb.Groups(numbers=groups))
-        return made
+        names = dict.fromkeys(self._differences.nodes_in(groups))
+        own = [encoded(node, self._known[node], frozenset())] if node in names else []
+        names.pop(node, None)
+        found = own + self._descriptions.of(names, mine)
+        end = pb.Mesh(only=pb.Groups(numbers=groups), settled=self._settled(node))
+        return in_messages(self._head(way, is_full=True), found, end)
 
     def _differing(self, node: NodeName, told: Told) -> list[int]:
         differences = self._differences
         if not differences.version:
             self.catch_up()  # receivers drop nodes that the list lacks
-        for name in self._changed_since(differences.version):
+        for name in after(self._changed, differences.version):
             differences.count(name, self._known.get(name))
         differences.version = self.version
         return differences.differing(node, self._networks_on_machine(node), told.checksums)
@@ -347,41 +356,31 @@ class Mesh:
     def _networks_on_machine(self, node: NodeName) -> frozenset[str]:
         return frozenset().union(*map(self._networks_of, self._on_machine_of(node)))
 
-    def _greeting(self, told: Told, way: str) -> Iterator[pb.ServerMessage]:
+    def _greeting(self, told: Told, way: str) -> Iterator[bytes]:
         """Ask a node for its report. Before, it is unknown which networks it shares with others: a
         list without them would interrupt connections after each change of the leader."""
         if way in {"", told.way}:  # a node that has the network on reports without being asked
             return
         told.version, told.way = -1, way
-        ranges = self._whole(way)[0].mesh.ranges
-        yield pb.ServerMessage(mesh=pb.Mesh(way=way, ranges=ranges, settled=0))
+        if len(self._seen) < len(self._state.nodes):
+            self.catch_up()  # the ranges must include the blocks of all nodes
+        mesh = pb.Mesh(way=way, ranges=self.ranges(), settled=0)
+        yield pb.ServerMessage(mesh=mesh).SerializeToString()
 
     def _whole(self, way: str) -> _Messages:
         """All nodes without their networks, at most CHANGES_MAX versions old."""
         if not self._made or way != self._made_for or self.version - self._made_at > CHANGES_MAX:
             self.catch_up()  # receivers drop nodes that the list lacks
-            nobody = frozenset[str]()
-            found = [encoded(name, known, nobody) for name, known in self._known.items()]
-            messages = in_messages(self._head(way, is_full=True), found, ())
-            messages[-1].mesh.more = True
-            self._made, self._made_at, self._made_for = messages, self.version, way
+            found = self._descriptions.of(dict.fromkeys(self._known), frozenset())
+            self._made = in_parts(self._head(way, is_full=True), found)
+            self._made_at, self._made_for = self.version, way
         return self._made
 
-    def _names(self, since: int, mine: frozenset[str], had: frozenset[str]) -> Iterable[NodeName]:
+    def _names(self, since: int, mine: frozenset[str], had: frozenset[str]) -> dict[NodeName, None]:
         """The nodes that another one must be told of: their visible part changed, or they share
         another network with it."""
-        names = {name: None for network in mine - had for name in self._members.get(network, ())}
-        for name in self._changed_since(since):
-            known = self._known.get(name)
-            if known is None or known.has_changed(since, mine):
-                names[name] = None
-        return names
-
-    def _changed_since(self, since: int) -> Iterator[NodeName]:
-        for name, version in reversed(self._changed.items()):
-            if version <= since:
-                return
-            yield name
+        shared = (after(self._members[one], since if one in had else -1) for one in sorted(mine))
+        return dict.fromkeys(chain(after(self._for_all, since), *shared))
 
     def _head(self, way: str, *, is_full: bool) -> pb.Mesh:
         return pb.Mesh(version=self.version, full=is_full, way=way, ranges=self.ranges())

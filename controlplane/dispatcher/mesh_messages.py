@@ -4,7 +4,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from orb.ids import NodeName
 from orb.v1 import agent_pb2 as pb
 
 NODES_PER_MESSAGE_MAX: Final = 500
@@ -25,15 +24,17 @@ class Told:
     """Those of the nodes that it knows from an earlier session, until it gets its first list."""
 
 
-def in_messages(
-    head: pb.Mesh, nodes: Sequence[bytes], gone: Sequence[NodeName]
-) -> list[pb.ServerMessage]:
-    """One or more messages like *head* with these encoded nodes."""
-    messages = []
-    for start in range(0, max(1, len(nodes)), NODES_PER_MESSAGE_MAX):
-        message = pb.ServerMessage(mesh=head)
-        message.mesh.more = start + NODES_PER_MESSAGE_MAX < len(nodes)
-        message.mesh.MergeFromString(b"".join(nodes[start : start + NODES_PER_MESSAGE_MAX]))
-        messages.append(message)
-    messages[-1].mesh.remove.extend(gone)
-    return messages
+def in_parts(head: pb.Mesh, nodes: Sequence[bytes]) -> list[bytes]:
+    """Serialized messages like *head* with these encoded nodes; each says that more follow."""
+    message = pb.ServerMessage(mesh=head)
+    message.mesh.more = True
+    first, size = message.SerializeToString(), NODES_PER_MESSAGE_MAX
+    return [b"".join((first, *nodes[at : at + size])) for at in range(0, len(nodes), size)]
+
+
+def in_messages(head: pb.Mesh, nodes: Sequence[bytes], end: pb.Mesh) -> list[bytes]:
+    """A complete list, whose last message also has the fields of *end*. Protobuf merges joined
+    messages, so nothing is parsed: that would cost more than all the rest."""
+    last = max(0, len(nodes) - 1) // NODES_PER_MESSAGE_MAX * NODES_PER_MESSAGE_MAX
+    fields = (pb.ServerMessage(mesh=one).SerializeToString() for one in (head, end))
+    return [*in_parts(head, nodes[:last]), b"".join((*fields, *nodes[last:]))]

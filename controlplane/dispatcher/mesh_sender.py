@@ -21,13 +21,13 @@ EVERY_S: Final = 0.1
 """The shortest pause between two batches, in seconds."""
 PAUSE_PER_BATCH: Final = 5
 """The pause is at least this multiple of the time that it took to choose the last batch."""
-CHECKS_PER_BATCH: Final = 1_000
+CHECKS_PER_BATCH: Final = 500
 """If more nodes wait for others to apply their subnets, not every batch checks them."""
 BUSY_PAUSE_S_MAX: Final = 1.0
 """A batch waits up to this much longer while the leader has other work, in seconds."""
 MESSAGES_MAX: Final = 50
 """Messages from each of the two queues in one batch."""
-NODES_PER_MESSAGE: Final = 200
+NODES_PER_MESSAGE: Final = 1_000
 """So many changed nodes cost about as much as one more message with its acknowledgement."""
 SMALL_NETWORK_NODES: Final = 100
 """The nodes of networks up to this size need not wait for the turn of all others."""
@@ -54,7 +54,7 @@ class MeshSender:
         """Nodes for which a new container may wait; True: also while reports are gathered."""
         self._round: dict[NodeName, bool] = {}
         """The rest of a round over all sessions."""
-        self._round_for = (0, "", False)
+        self._round_for: tuple[int, str, bool] | None = None
         """The version, the transport and `is_gathering` at the start of that round."""
         self._suspect_since: dict[NodeName, float] = {}
         self._unreported = self._may_check = 0
@@ -78,6 +78,8 @@ class MeshSender:
         self._tell_of_suspects()
         mesh.is_gathering = self._is_gathering(mesh.count_unreported())
         concerned, settled = mesh.concerned(SMALL_NETWORK_NODES), self._settle()
+        if len(settled) > SMALL_NETWORK_NODES:  # the next round tells them
+            settled, self._round_for = [], None
         for node, is_new in (*concerned.items(), *((node, False) for node in settled)):
             self._urgent[node] = is_new or self._urgent.get(node, False)
         now = mesh.version, way, mesh.is_gathering

@@ -3,9 +3,9 @@ them."""
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
-from itertools import takewhile
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
+from controlplane.dispatcher.versions import after, put_last
 from orb.checksums import GROUPS
 from orb.ids import ServiceKey, TaskId
 from orb.route_checksums import RouteChecksums, group_of_route, group_of_target
@@ -27,7 +27,6 @@ FEW_TARGETS: Final = 8
 
 _Messages = tuple[pb.ServerMessage, ...]
 _Part = types_pb2.Route | pb.RouteChange
-_Key = TypeVar("_Key")
 
 
 class Receiver(NamedTuple):
@@ -86,7 +85,7 @@ class RouteMessages:
             self._changed = {one: at for one, at in self._changed.items() if one in self._routes}
             self._forgotten_at = version
         self._version = version
-        _put_last(self._changed, key, version)
+        put_last(self._changed, key, version)
         self._encoded.pop(key, None)
         self._made.clear()
         if new is None or len(new.targets) <= FEW_TARGETS:
@@ -133,7 +132,7 @@ class RouteMessages:
         return messages
 
     def _differences(self, since: int, receiver: Receiver) -> _Messages:
-        changed = _after(self._changed, since)
+        changed = after(self._changed, since)
         there = (key for key in changed if key in self._routes)
         parts = (
             self._change(k, since) if receiver.takes_changes else self._whole(k) for k in there
@@ -151,7 +150,7 @@ class RouteMessages:
         history, route = self._histories.get(key), self._routes[key]
         if history is None or since < history.begins:
             return self._whole(key)
-        tasks = frozenset(_after(history.changed, since))
+        tasks = frozenset(after(history.changed, since))
         targets = tuple(one for one in route.targets if one.task in tasks)
         left = sorted(tasks.difference(one.task for one in targets))
         return pb.RouteChange(route=encoded(replace(route, targets=targets)), left=left)
@@ -179,19 +178,9 @@ def _extend(
     before = {one.task: one for one in old}
     changed = [one.task for one in new if before.pop(one.task, None) != one]
     for task in (*changed, *before):
-        _put_last(history.changed, task, version)
+        put_last(history.changed, task, version)
     for task in list(history.changed)[: -len(new)]:
         history.begins = history.changed.pop(task)
-
-
-def _put_last(versions: dict[_Key, int], key: _Key, version: int) -> None:
-    versions.pop(key, None)
-    versions[key] = version
-
-
-def _after(versions: dict[_Key, int], since: int) -> list[_Key]:
-    """The keys with a newer version, the newest first."""
-    return [key for key, _ in takewhile(lambda item: item[1] > since, reversed(versions.items()))]
 
 
 def _batches(parts: Iterable[_Part]) -> Iterator[list[_Part]]:

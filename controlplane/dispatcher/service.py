@@ -7,6 +7,7 @@ from typing import Final
 
 import grpc
 from google.protobuf.message import Message
+from google.protobuf.message_factory import GetMessageClass
 
 from controlplane.dispatcher.callers import Certified
 from controlplane.dispatcher.checks import (
@@ -50,6 +51,11 @@ HELLO_WITHIN_S: Final = 10.0
 WRITE_WITHIN_S: Final = 10.0
 """A session ends if its agent accepts no message for this long, in seconds."""
 _STREAM: Final = "orb-stream"
+_HANDLERS: Final = {
+    (True, True): grpc.stream_stream_rpc_method_handler,
+    (True, False): grpc.stream_unary_rpc_method_handler,
+}
+"""By whether the agent and the server send a stream."""
 
 log = Logger("dispatcher")
 
@@ -63,6 +69,16 @@ class Agents(AgentsServicer):
         self._dispatcher = dispatcher
         self._edge = edge
         self._ends = ends or CertificateExpiries()
+
+    def add_to(self, server: grpc.aio.Server) -> None:
+        """Serve the RPCs. Unlike with the generated function, they may write serialized bytes."""
+        service, handlers = pb.DESCRIPTOR.services_by_name["Agents"], {}
+        for rpc in service.methods:
+            parse = GetMessageClass(rpc.input_type).FromString
+            handler = _HANDLERS[rpc.client_streaming, rpc.server_streaming]
+            handlers[rpc.name] = handler(getattr(self, rpc.name), parse, _serialized)
+        generic = grpc.method_handlers_generic_handler(service.full_name, handlers)
+        server.add_generic_rpc_handlers((generic,))
 
     async def Session(  # noqa: N802 - gRPC's name
         self, requests: AsyncIterator[pb.AgentMessage], context: Context
@@ -266,11 +282,15 @@ class _SessionStream:
         dispatcher = self._dispatcher
         state, traffic = dispatcher.state, dispatcher.traffic
         for message in self._session.messages(state, dispatcher.encoder, traffic, dispatcher.mesh):
-            if message.HasField("assignments"):
+            if not isinstance(message, bytes) and message.HasField("assignments"):
                 message.assignments.index = state.index
             with traffic.turns.writing(len(state.nodes)):
                 await _write(context, message, dispatcher.pace.patience)
             await traffic.turns.take(is_urgent=True)  # many writes may end at once
+
+
+def _serialized(message: Message | bytes) -> bytes:
+    return message if isinstance(message, bytes) else message.SerializeToString()
 
 
 def _usage(beat: pb.Heartbeat) -> Usage | None:
@@ -281,7 +301,7 @@ def _reports(messages: Iterable[types_pb2.Report], path: str) -> list[Report]:
     return [checked_report(to_record(message, Report, path)) for message in messages]
 
 
-async def _write(context: Context, message: pb.ServerMessage, patience: int = 1) -> None:
+async def _write(context: Context, message: pb.ServerMessage | bytes, patience: int = 1) -> None:
     within_s = WRITE_WITHIN_S * patience
     try:
         async with asyncio.timeout(within_s):

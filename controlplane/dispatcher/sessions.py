@@ -155,8 +155,9 @@ class Session:
         encoder: Encoder,
         traffic: Traffic | None = None,
         mesh: Mesh | None = None,
-    ) -> Iterator[pb.ServerMessage]:
-        """The messages to send now: first the complete set of assignments, then changes."""
+    ) -> Iterator[pb.ServerMessage | bytes]:
+        """The messages to send now: first the complete set of assignments, then changes. Those
+        about the container network are serialized already."""
         if self.welcome.is_due(state):  # first, because the agent may have to refuse the rest
             yield self.welcome.message(state)
         while self._commands:
@@ -177,7 +178,7 @@ class Session:
             holds = at_once if traffic is None else traffic.holds
             yield from self._assignments(state, encoder, holds)
 
-    def _mesh(self, state: State, mesh: Mesh) -> Iterator[pb.ServerMessage]:
+    def _mesh(self, state: State, mesh: Mesh) -> Iterator[bytes]:
         told, way = self.mesh_told, state.container_way
         is_due = told.has_turn or told.way != way or self.is_behind(state)
         told.has_turn = False

@@ -42,10 +42,14 @@ def part(*networks: pb.MeshNetwork, key: str = "key") -> pb.MeshPart:
     return pb.MeshPart(endpoint="192.0.2.7", port=51820, key=key, networks=networks)
 
 
+def messages_of(mesh: Mesh, node: NodeName, told: Told, way: str) -> list[pb.ServerMessage]:
+    return [pb.ServerMessage.FromString(one) for one in mesh.messages(node, told, way)]
+
+
 def whole(mesh: Mesh, node: NodeName, told: Told) -> dict[str, list[str] | None]:
     """What the first messages of a session say together, of the other nodes."""
     found: dict[str, list[str] | None] = {}
-    messages = [message.mesh for message in mesh.messages(node, told, "wireguard")]
+    messages = [message.mesh for message in messages_of(mesh, node, told, "wireguard")]
     assert [(one.full, one.more) for one in messages] == [(True, True), (True, False)]
     for message in messages:
         for one in message.set:
@@ -66,7 +70,7 @@ def brief(mesh: Mesh, node: NodeName, told: Told) -> list[object]:
             },
             list(message.mesh.remove),
         )
-        for message in mesh.messages(node, told, "wireguard")
+        for message in messages_of(mesh, node, told, "wireguard")
     ]
 
 
@@ -123,7 +127,7 @@ def test_a_node_keeps_what_it_knows_until_a_new_leader_has_its_report() -> None:
     take_all(table, leader, told)
     assert table.nodes["n2"] == before
     assert (table.way, table.ranges, table.version) == ("wireguard", ("10.9.0.0/20",), 0)
-    assert not list(leader.messages(N1, told, "wireguard"))
+    assert not list(messages_of(leader, N1, told, "wireguard"))
     leader.heard(N1, reports[N1])
     take_all(table, leader, told)
     assert (table.nodes["n2"], table.version) == (before, leader.version)
@@ -131,7 +135,7 @@ def test_a_node_keeps_what_it_knows_until_a_new_leader_has_its_report() -> None:
 
 def take_all(table: MeshTable, mesh: Mesh, told: Told, way: str = "wireguard") -> None:
     """The agent of n1 receives everything."""
-    for message in mesh.messages(N1, told, way):
+    for message in messages_of(mesh, N1, told, way):
         table.take(message.mesh)
 
 
@@ -257,7 +261,7 @@ def test_the_other_addresses_of_a_container_come_with_a_shared_network() -> None
     both = network("a", "10.9.0.96/27", "10.9.0.98"), network("b", "10.9.0.64/27", "10.9.0.66")
     mesh.heard(N2, part(*both, network("c", "10.9.0.80/28")))
 
-    *_, message = mesh.messages(N1, told, "wireguard")
+    *_, message = messages_of(mesh, N1, told, "wireguard")
     (other,) = (one for one in message.mesh.set if one.name == "n2")
     assert [(net.name, list(net.subnets), len(net.containers)) for net in other.part.networks] == [
         ("a", ["10.9.0.96/27"], 1),
@@ -271,7 +275,7 @@ def test_a_node_hears_when_all_others_with_its_networks_know_its_subnets() -> No
 
     def told(node: NodeName, memory: Told) -> tuple[int, int]:
         """The version and the number of the last message."""
-        *_, last = mesh.messages(node, memory, "wireguard")
+        *_, last = messages_of(mesh, node, memory, "wireguard")
         return last.mesh.version, last.mesh.settled
 
     def numbered(number: int, *networks: pb.MeshNetwork, version: int = 0) -> pb.MeshPart:
@@ -342,7 +346,7 @@ def test_nodes_reserve_only_the_part_of_the_network_that_blocks_use() -> None:
     for block in ("10.9.0.0/26", "10.9.16.0/26", "10.9.128.0/26"):
         indexes.put_node(state, replace(state.nodes[N2], blocks=(block,)))
         mesh.catch_up()
-        *_, message = mesh.messages(N1, told, "wireguard")
+        *_, message = messages_of(mesh, N1, told, "wireguard")
         ranges.append(list(message.mesh.ranges))
 
     assert ranges == [["10.9.0.0/20"], ["10.9.0.0/19"], ["10.9.0.0/16"]]
@@ -357,7 +361,7 @@ def test_blocks_of_a_former_network_reserve_nothing_of_the_present_one() -> None
         state.container_network = network
         indexes.put_node(state, replace(state.nodes[N2], blocks=(f"10.8.{block}.0/26",)))
         mesh.catch_up()
-        *_, message = mesh.messages(N1, told, "wireguard")
+        *_, message = messages_of(mesh, N1, told, "wireguard")
         ranges.append(list(message.mesh.ranges))
 
     assert ranges == [["10.8.0.0/20"], ["10.8.0.0/19"], ["10.9.0.0/20"]]

@@ -8,7 +8,7 @@ import pytest
 
 from agent.network import mesh_plan
 from agent.network.mesh_plan import MeshTable
-from controlplane.dispatcher import mesh_messages, mesh_sender
+from controlplane.dispatcher import mesh_messages, mesh_nodes, mesh_sender
 from controlplane.dispatcher.mesh import Mesh
 from controlplane.dispatcher.mesh_messages import Told
 from controlplane.dispatcher.mesh_sender import GATHER_S_MAX, QUIET_S, MeshSender
@@ -17,7 +17,7 @@ from controlplane.state import indexes
 from orb.checksums import group_of
 from orb.lifecycle import NodeStatus
 from orb.v1 import agent_pb2 as pb
-from tests.dispatcher.test_mesh import network, part
+from tests.dispatcher.test_mesh import messages_of, network, part
 from tests.dispatcher.test_mesh_sender import Fleet
 from tests.factories import a_task
 
@@ -25,6 +25,7 @@ from tests.factories import a_task
 @pytest.fixture(autouse=True)
 def small_numbers(monkeypatch):
     monkeypatch.setattr(mesh_plan, "FEW_NODES", 3)
+    monkeypatch.setattr(mesh_nodes, "FEW_NODES", 1)
     monkeypatch.setattr(mesh_sender, "UNREPORTED_MAX", 1)
     monkeypatch.setattr(mesh_messages, "NODES_PER_MESSAGE_MAX", 3)
 
@@ -252,7 +253,7 @@ def test_the_very_first_list_of_a_leader_drops_no_node():
 def test_the_end_of_the_network_does_not_wait_for_reports():
     cluster = a_cluster()
     cluster.come_back("n0")
-    said = cluster.mesh.messages("n0", Told(checksums=cluster.tables["n0"].begin()), "")
+    said = messages_of(cluster.mesh, "n0", Told(checksums=cluster.tables["n0"].begin()), "")
     assert (cluster.mesh.is_gathering, {one.mesh.way for one in said}) == (True, {""})
 
 
@@ -290,7 +291,7 @@ def a_report(cluster, name, chance):
 
 
 def tell(mesh, name, table, told):
-    for message in mesh.messages(name, told, "wireguard"):
+    for message in messages_of(mesh, name, told, "wireguard"):
         table.take(type(message).FromString(message.SerializeToString()).mesh)
 
 

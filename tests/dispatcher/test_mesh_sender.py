@@ -59,8 +59,8 @@ class Fleet:
             session.wake.clear()
             table = self.tables[session.node]
             for message in session.messages(self.state, Encoder(), mesh=self.mesh):
-                if message.HasField("mesh"):
-                    table.take(pb.Mesh.FromString(message.mesh.SerializeToString()))
+                if isinstance(message, bytes):
+                    table.take(pb.ServerMessage.FromString(message).mesh)
             self.mesh.heard(session.node, pb.MeshPart(same=True, version=table.version))
         return len(woken)
 
@@ -82,7 +82,8 @@ def test_a_large_cluster_takes_turns_and_shares_one_description(monkeypatch):
     assert [name for name, table in fleet.tables.items() if not table.nodes["n0"].lost] == ["n0"]
 
 
-def test_long_messages_make_the_batches_smaller():
+def test_long_messages_make_the_batches_smaller(monkeypatch):
+    monkeypatch.setattr(mesh_sender, "NODES_PER_MESSAGE", 4 * MESSAGES_MAX)
     fleet = Fleet(4 * MESSAGES_MAX)
     for name in fleet.tables:
         fleet.lose(name)
@@ -187,6 +188,12 @@ def test_after_any_changes_each_node_knows_the_last_reports(seed, monkeypatch):
     monkeypatch.setattr(mesh_sender, "MESSAGES_MAX", 2)
     monkeypatch.setattr(mesh_sender, "SMALL_NETWORK_NODES", 4)
     monkeypatch.setattr(mesh_nodes, "ENCODED_MAX", 3)
+    for name, value in {
+        "FEW_NODES": 1,
+        "LARGE_SHARE": seed / 10,
+        "TABLES_MAX": 4 * seed + 1,
+    }.items():
+        monkeypatch.setattr(mesh_nodes, name, value)
     fleet, chance = Fleet(12), Random(seed)
     actions = [
         lambda name: fleet.report(name, *chance.sample("abcdef", 2), host=chance.randrange(9)),
@@ -216,7 +223,7 @@ def test_a_turn_that_comes_while_the_session_writes_is_kept():
     fleet.lose("n0")
     fleet.sender.wake_batch()
     writing = fleet.sessions.get("n2").messages(fleet.state, Encoder(), mesh=fleet.mesh)
-    fleet.tables["n2"].take(next(writing).mesh)
+    fleet.tables["n2"].take(pb.ServerMessage.FromString(next(writing)).mesh)
     fleet.lose("n1")
     fleet.sender.wake_batch()
     assert list(writing) == []
@@ -276,3 +283,45 @@ def test_the_cached_descriptions_of_a_node_are_limited():
     for name in names:
         mesh_nodes.encoded("n1", known, frozenset({name}))
     assert len(known.encoded) == mesh_nodes.ENCODED_MAX
+
+
+def with_global_service(size):
+    fleet = Fleet(size)
+    for number, name in enumerate(fleet.tables):
+        fleet.report(name, "all", f"pair{number // 2}")
+    return fleet
+
+
+def test_the_work_for_a_global_service_grows_only_with_the_number_of_nodes(monkeypatch):
+    fleet, encoded = with_global_service(100), Mock(wraps=mesh_nodes.encoded)
+    monkeypatch.setattr(mesh_nodes, "encoded", encoded)
+    fleet.until_quiet()
+    assert encoded.call_count == 200  # each for all others, and for the other one of its pair
+    seen = fleet.tables["n0"].nodes
+    assert {
+        name: [one.name for one in seen[name].part.networks if one.subnets] for name in seen
+    } == {name: ["all"] for name in fleet.tables} | {"n0": [], "n1": ["all", "pair0"]}
+
+
+def test_a_new_container_does_not_wait_until_all_nodes_have_heard_that_they_are_known():
+    fleet = with_global_service(4 * MESSAGES_MAX)
+    while fleet.mesh.unsettled:
+        fleet.batch()
+    fleet.report("n199", "all", "pair99", host=3)
+    fleet.batch()
+    told = fleet.tables["n198"].nodes["n199"].part.networks
+    assert told == fleet.mesh.part_of("n199").networks
+
+
+def test_all_nodes_of_a_large_network_hear_that_they_are_known():
+    fleet = with_global_service(4 * MESSAGES_MAX)
+    fleet.until_quiet()
+    numbers = {name: fleet.mesh.part_of(name).number for name in fleet.tables}
+    assert {name: table.settled for name, table in fleet.tables.items()} == numbers
+
+
+def test_the_cached_tables_are_limited(monkeypatch):
+    monkeypatch.setattr(mesh_nodes, "LARGE_SHARE", 0)
+    fleet = with_global_service(100)
+    fleet.until_quiet()
+    assert len(fleet.mesh._descriptions._tables) == mesh_nodes.TABLES_MAX

@@ -26,6 +26,7 @@ from orb.spec import Dependency, Mode, Mount, MountKind, VolumeSpec
 from orb.v1 import agent_pb2 as pb
 from orb.work import BoundPort, Report
 from tests.api.looks import a_look
+from tests.dispatcher.test_mesh import messages_of
 from tests.factories import a_service_spec, an_app_spec, joining
 from tests.reconcilers.settling import Toy
 
@@ -197,7 +198,7 @@ def test_other_nodes_close_their_connections_again_when_it_is_lost():
 
     def plan():
         mesh.catch_up()
-        sent = {one.name: one for m in mesh.messages("n2", told, "vxlan") for one in m.mesh.set}
+        sent = {one.name: one for m in messages_of(mesh, "n2", told, "vxlan") for one in m.mesh.set}
         return SimpleNamespace(peers=[*_peers([sent["n1"]], Way.VXLAN)])
 
     before = plan()
