@@ -6,8 +6,8 @@ number, so that the servers repeat the first answer.
 
 import asyncio
 import os
-from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
-from typing import Final, TypeVar, cast
+from collections.abc import AsyncIterator, Callable, Sequence
+from typing import Final, TypeVar
 
 os.environ.setdefault("GRPC_VERBOSITY", "NONE")  # gRPC's own log would mix with our messages
 
@@ -15,10 +15,12 @@ import grpc
 from google.protobuf.message import Message
 
 from cli.channel_credentials import channel_credentials
+from cli.channel_users import Users
 from cli.contexts import Context
 from cli.diagnose import PROBE_S, diagnose
 from cli.processes import age_s
-from cli.queries import Unreachable, Unsupported
+from cli.queries import Unreachable
+from cli.rpc_errors import ANSWER_S, kind_of, metadata_of, translated
 from cli.time_limit import TimeLimit, raise_if_cancelled
 from orb import errors
 from orb.clock import Clock, SystemClock
@@ -37,8 +39,6 @@ CONNECT_S: Final = 2.0
 """The timeout for connecting, in seconds; then the servers are unreachable."""
 CONNECT_AT_LEAST_S: Final = 0.3
 """The minimum timeout for connecting, even if no time is left."""
-ANSWER_S: Final = 5.0
-"""The timeout for the answer of a connected server, in seconds."""
 WHY_S: Final = 0.5
 """The timeout for asking a server why there is no leader, in seconds."""
 PAUSE_S: Final = 0.15
@@ -91,6 +91,7 @@ class Channels:
         self._clock = clock or SystemClock()
         self._credentials = channel_credentials(context)
         self._open: dict[str, grpc.aio.Channel] = {}
+        self._users = Users()
         self._leader = ""
         self._servers = list(context.servers)
         """First the one that answered last. Those that could not answer are the last: they may be
@@ -139,7 +140,8 @@ class Channels:
             channel = self._channel(address, answer_ms)
             try:
                 ask = channel.unary_unary(SERVICE + method, _serialize, answer.FromString)
-                reply: M = await ask(request, timeout=seconds)
+                async with self._users.using(channel):
+                    reply: M = await ask(request, timeout=seconds)
             except grpc.aio.AioRpcError as error:
                 await self._retry_or_raise(address, channel, error, patience)
             except asyncio.CancelledError:
@@ -158,9 +160,10 @@ class Channels:
             channel, begun, opened = self._channel(address), False, self._clock.monotonic()
             try:
                 ask = channel.unary_stream(SERVICE + method, _serialize, answer.FromString)
-                async for message in ask(request):
-                    begun = True
-                    yield message
+                async with self._users.using(channel):
+                    async for message in ask(request):
+                        begun = True
+                        yield message
             except grpc.aio.AioRpcError as error:
                 if begun:
                     self.follow(error)
@@ -195,12 +198,12 @@ class Channels:
 
     def follow(self, error: grpc.aio.AioRpcError) -> bool:
         """Remember the leader that the error names; False if it names none."""
-        self._leader = _metadata(error).get("orb-leader", "")
+        self._leader = metadata_of(error).get("orb-leader", "")
         return bool(self._leader)
 
     async def close(self) -> None:
         """Close all connections."""
-        for channel in self._open.values():
+        for channel in (*self._open.values(), *self._users.retired):
             await channel.close(None)
 
     async def _retry_or_raise(
@@ -215,9 +218,9 @@ class Channels:
         if not isinstance(told, Unavailable | Unknown) or isinstance(told, errors.StorageFull):
             raise told from error
         self._servers.sort(key=address.__eq__)
-        if not self.follow(error) and "orb-error" not in _metadata(error):
-            await self._forget(channel)  # it is broken
-        kind = _kind(error)
+        if not self.follow(error) and "orb-error" not in metadata_of(error):
+            await self._forget(channel, is_slow=isinstance(told, Unknown))  # or it is broken
+        kind = kind_of(error)
         patience.has_lost_answer |= kind is None or isinstance(told, Unknown)
         if kind not in {None, errors.NotLeader}:
             patience.answers[address] = told
@@ -270,11 +273,12 @@ class Channels:
         is_of_servers = not status.leader or not all(one.healthy for one in status.servers)
         return f": {status.problems[0]}" if is_of_servers and status.problems else ""
 
-    async def _forget(self, channel: grpc.aio.Channel) -> None:
-        """Close a connection, unless a command or an upload still uses it."""
+    async def _forget(self, channel: grpc.aio.Channel, *, is_slow: bool = False) -> None:
+        """Close a connection, unless a command or an upload still uses it. A slow server may still
+        answer the other requests."""
         if channel not in self._conversations.values():
             self._open = {key: one for key, one in self._open.items() if one is not channel}
-            await channel.close(None)
+            await (self._users.retire(channel) if is_slow else channel.close(None))
 
     def _patience(self) -> TimeLimit:
         """The time limit of a request. The first one includes the start of orbctl."""
@@ -334,54 +338,6 @@ class Channels:
         return self._open[key]
 
 
-def translated(error: grpc.aio.AioRpcError) -> OrbError:
-    """Convert a gRPC error to the error that the server raised."""
-    metadata = _metadata(error)
-    remedy = metadata.get("orb-remedy-bin", "")
-    details = error.details() or error.code().name
-    named = _kind(error)
-    if named is errors.NotLeader:
-        at = metadata.get("orb-leader")
-        return Unavailable(
-            f"the leader at {at} was not reached in time" if at else "the servers have no leader",
-            remedy="try again in a moment; `orbctl status --stale` asks any server",
-        )
-    if named is NoQuorum and not remedy:
-        remedy = "start the missing servers; `orbctl status --stale` shows what this one knows"
-    if named is not None:
-        return named(details, remedy=remedy)
-    return _by_code(error.code(), details)
-
-
-def _kind(error: grpc.aio.AioRpcError) -> type[OrbError] | None:
-    """The class that the server named; None if gRPC itself raised the error."""
-    told = _metadata(error)
-    name = told.get("orb-error-exact", told.get("orb-error", ""))
-    named = getattr(errors, name, None)
-    return named if isinstance(named, type) and issubclass(named, OrbError) else None
-
-
-def _by_code(code: grpc.StatusCode, details: str) -> OrbError:
-    """Convert an error that gRPC itself raised."""
-    if code is grpc.StatusCode.DEADLINE_EXCEEDED:
-        return Unknown(
-            f"no answer within {ANSWER_S:.0f} s: the change may or may not have been made",
-            remedy="check with `orbctl status`; it is safe to run the same command again",
-        )
-    if code in {grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.CANCELLED}:  # by a server that stops
-        return Unavailable(f"the connection to the server broke: {details}", remedy="try again")
-    if code is grpc.StatusCode.RESOURCE_EXHAUSTED:
-        return errors.TooLarge(details, remedy="ask for less at once, or make the manifest smaller")
-    if code is grpc.StatusCode.UNIMPLEMENTED:
-        return Unsupported(
-            "the servers are older than this orbctl and do not support this",
-            remedy="upgrade them, or use an orbctl of their version",
-        )
-    if code is grpc.StatusCode.PERMISSION_DENIED:
-        return errors.Denied(details)
-    return OrbError(f"the server answered {code.name}: {details}")
-
-
 def _too_slow(seconds: float) -> Unavailable:
     message = f"the server did not answer within {seconds:.0f} s"
     return Unavailable(message, remedy="try again in a moment")
@@ -389,11 +345,3 @@ def _too_slow(seconds: float) -> Unavailable:
 
 def _serialize(message: Message) -> bytes:
     return message.SerializeToString()
-
-
-def _metadata(error: grpc.aio.AioRpcError) -> Mapping[str, str]:
-    found = {}
-    metadata = cast("Iterable[tuple[str, str | bytes]]", error.trailing_metadata() or ())
-    for key, value in metadata:
-        found[key] = value.decode("utf-8", "replace") if isinstance(value, bytes) else value
-    return found

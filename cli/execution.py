@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Final
 import grpc
 
 from cli import terminal
-from cli.channels import translated
 from cli.client import Client
 from cli.formatting import plain
+from cli.rpc_errors import translated
 from orb.errors import OrbError, Unavailable
 from orb.v1 import control_pb2 as pb
 

@@ -29,7 +29,7 @@ async def send_image(client: "Client", at: str, image: str, local: engine.LocalI
     """Send an image to some nodes; each attempt continues after the last one. Raises OrbError."""
     import grpc
 
-    from cli.channels import translated
+    from cli.rpc_errors import translated
 
     push = _Push(client, at, image, local)
     tries = 0

@@ -7,7 +7,7 @@ from typing import Any, cast
 import grpc
 import pytest
 
-from cli.channels import translated
+from cli.rpc_errors import translated
 from controlplane.api.former_images import check_former_images
 from controlplane.dispatcher.image_questions import Questions
 from controlplane.state.commands import UndoRelease

@@ -2,14 +2,17 @@
 
 import asyncio
 from collections.abc import Sequence
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
+import grpc
 import pytest
 
 from cli.channels import Channels
 from cli.contexts import Context
+from cli.time_limit import TimeLimit
 from orb.errors import Unavailable
 from orb.tls import Credentials
+from orb.v1 import control_pb2 as pb
 from tests.cli.fake_control import FakeCluster, Loopback, Refusal
 from tests.cli.test_leader_answers import NO_LEADER, OverAfterOnePause, scale
 
@@ -50,3 +53,25 @@ async def test_a_connection_that_another_request_closes_does_not_cancel_the_call
     channels._open["s1"] = Mock(unary_unary=lambda *_: Mock(side_effect=asyncio.CancelledError))
     asked = channels._why_no_leader("s1")
     assert list(await asyncio.gather(asked, return_exceptions=True)) == [""]
+
+
+@pytest.mark.parametrize(("code", "closes"), [("DEADLINE_EXCEEDED", 0), ("UNAVAILABLE", 1)])
+async def test_a_timeout_closes_the_connection_only_after_the_other_requests(
+    channels: Channels, server: Loopback, monkeypatch: pytest.MonkeyPatch, code: str, closes: int
+) -> None:
+    answer = asyncio.get_running_loop().create_future()
+    failure = grpc.aio.AioRpcError(grpc.StatusCode[code], grpc.aio.Metadata(), grpc.aio.Metadata())
+    channel = channels._open[server.address] = Mock(
+        unary_unary=Mock(return_value=Mock(side_effect=[answer, failure])),
+        get_state=Mock(return_value=grpc.ChannelConnectivity.READY),
+        close=AsyncMock(),
+    )
+    monkeypatch.setattr(TimeLimit, "is_over", True)
+    async with asyncio.TaskGroup() as group:
+        slow = group.create_task(channels.call("Get", pb.GetRequest(), pb.GetReply))
+        await asyncio.sleep(0)
+        with pytest.raises(Unavailable):
+            await channels.call("Get", pb.GetRequest(), pb.GetReply)
+        assert (channel.close.await_count, channels._open) == (closes, {})
+        answer.set_result(pb.GetReply())
+    assert (await slow, channel.close.await_count) == (pb.GetReply(), 1)

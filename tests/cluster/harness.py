@@ -18,9 +18,10 @@ from typing import TypeVar
 import grpc
 
 from agent.network.setup import leave
-from cli.channels import Channels, translated
+from cli.channels import Channels
 from cli.client import Client
 from cli.contexts import Context
+from cli.rpc_errors import translated
 from orb.contents import memory_folders
 from orb.errors import OrbError
 from orb.spec import AppSpec, ContainerSpec, ServiceSpec, TaskSpec
