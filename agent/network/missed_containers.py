@@ -52,11 +52,13 @@ def are_missed(chains: _Chains, checked: Sequence[Rule], network: str) -> bool:
 
 def _reached(chains: _Chains, sender: _Sender) -> Iterator[tuple[Rule, bool]]:
     """The rules that a new connection may reach, each with whether it is only for Compose."""
-    waiting, seen = [(FORWARDING, False)], set[tuple[str, bool]]()
+    waiting = [(FORWARDING, False, set[frozenset[Condition]]())]
+    seen: set[tuple[str, bool, bool]] = set()
+    accepted = {name: set(_others_accepted(rules)) for name, rules in chains.items()}
     while waiting:
-        name, is_chosen = waiting.pop()
+        # `alone` has the conditions under which all but Compose have left.
+        name, is_chosen, alone = waiting.pop()
         gone: set[frozenset[Condition]] = set()  # the conditions under which it has left the chain
-        alone: set[frozenset[Condition]] = set()  # those under which all but Compose have left it
         for rule in chains.get(name, ()):
             left = frozenset(one for one in rule.conditions if not _always_holds(one, sender))
             if frozenset() in gone or left in gone:
@@ -68,10 +70,23 @@ def _reached(chains: _Chains, sender: _Sender) -> Iterator[tuple[Rule, bool]]:
             is_alone = any(each <= left for each in alone)
             is_for_compose = is_chosen or is_alone or any(map(_chooses_compose, rule.conditions))
             yield rule, is_for_compose
-            step = rule.target, is_for_compose
+            step = rule.target, is_for_compose, bool(alone)
             if step not in seen and all(map(_may_hold, rule.conditions)):
                 seen.add(step)
-                waiting.append(step)
+                waiting.append((rule.target, is_for_compose, set(alone)))
+            if sender is _COMPOSE and not is_for_compose:
+                alone.update(left | each for each in accepted.get(rule.target, ()))
+
+
+def _others_accepted(rules: Sequence[Rule]) -> Iterator[frozenset[Condition]]:
+    """The conditions under which a chain accepts all but Compose: only Compose returns from it."""
+    for rule in rules:
+        others = set(filter(_chooses_others, rule.conditions))
+        if rule.target == "RETURN" and others.issuperset(rule.conditions):
+            return
+        if rule.target == "ACCEPT" and others:
+            rest = set(rule.conditions) - others
+            yield frozenset(one for one in rest if not _always_holds(one, _COMPOSE))
 
 
 def _always_holds(condition: Condition, sender: _Sender) -> bool:

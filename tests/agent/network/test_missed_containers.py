@@ -126,3 +126,21 @@ def test_a_limit_may_be_narrower_than_the_rule_by_which_all_others_have_left():
     others = f"{USER} ! -i br-+ -p tcp -j RETURN"
     assert WARNING in told(others, f"{USER} {LAN} -p tcp -j DROP")
     assert WARNING not in told(others, f"{USER} {LAN} -p udp -j DROP")
+
+
+def test_all_others_may_have_left_before_the_jump_to_a_limit():
+    others, jump = f"{USER} ! -i br-+ -p tcp -j RETURN", f"{USER} -j out"
+    assert WARNING in told(others, jump, f"out {LAN} -p tcp -j DROP")
+    assert WARNING not in told(others, jump, f"out {LAN} -p udp -j DROP")
+    assert WARNING not in told(jump, others, f"out {LAN} -p tcp -j DROP")
+
+
+def test_all_others_may_be_accepted_in_a_chain_before_a_limit():
+    jump, limit = f"{USER} -j first", f"{USER} {LAN} -j DROP"
+    accept, back = "first ! -i br-+ -j ACCEPT", "first ! -i br-+ -j RETURN"
+    assert WARNING in told(jump, accept, limit)
+    assert WARNING not in told(jump, back, accept, limit)
+    assert WARNING not in told(jump, "first -j RETURN", accept, limit)
+    assert WARNING not in told(limit, jump, accept)
+    assert WARNING not in told(f"{USER} -i eth0 -j first", accept, limit)
+    assert WARNING not in told(f"{USER} -i br-+ -j first", accept, limit)
