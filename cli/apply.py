@@ -305,6 +305,9 @@ def load_manifest(
         try:
             return load(wanted)
         except manifest.ManifestError:
+            from cli.planfile import refuse_piped_plan
+
+            refuse_piped_plan(files)
             if not services:
                 raise
             return load(ALL_PROFILES)  # all services, or required ones, may have other profiles

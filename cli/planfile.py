@@ -24,6 +24,7 @@ from orb.wire import to_message, to_record
 KIND: Final = "orb-plan"
 BYTES_MAX: Final = 128 * 1024 * 1024
 """The largest plan file that is read."""
+_START_BYTES: Final = 200
 _SAID: Final = ParameterSource.COMMANDLINE
 
 
@@ -80,7 +81,31 @@ def chosen(given: tuple[Path, ...], beside: tuple[str, ...]) -> Path | None:
 def is_plan(path: Path) -> bool:
     """Whether the file is a plan; others may be manifests."""
     with path.open("rb") as file:
-        return f'"kind": "{KIND}"'.encode() in file.read(200)
+        start = file.read(_START_BYTES)
+        return _is_plan(start + file.read(BYTES_MAX) if b"{" in start else start)
+
+
+def _is_plan(content: bytes) -> bool:
+    """The start shows a plan even if it is cut off; tools such as `jq` may have changed that."""
+    if f'"kind": "{KIND}"'.encode() in content[:_START_BYTES]:
+        return True
+    try:
+        return bool(json.loads(content)["kind"] == KIND)
+    except (ValueError, KeyError, TypeError, RecursionError):
+        return False
+
+
+def refuse_piped_plan(given: tuple[Path, ...]) -> None:
+    """Raise InvalidInput if one of the files is a pipe with a plan. Needs `pipes_kept`."""
+    from orb.manifest.diagnostics import Place, Problems
+    from orb.manifest.files import Files, is_stream
+
+    for path in filter(is_stream, given):
+        if _is_plan(Files(Problems()).content(path, Place(str(path))) or b""):
+            raise InvalidInput(
+                "a saved plan cannot be read from a pipe",
+                remedy="save it in a file, and name that: `orbctl apply my.plan`",
+            )
 
 
 def read(path: Path, scope: Scope) -> Planned:
@@ -88,7 +113,7 @@ def read(path: Path, scope: Scope) -> Planned:
     if path.stat().st_size > BYTES_MAX:
         raise InvalidInput(f"{path} is too large for a plan")
     try:
-        body = cast("dict[str, object]", json.loads(path.read_text()))
+        body = cast("dict[str, object]", json.loads(path.read_bytes()))
         request = ApplyRequest.FromString(b64decode(str(body["request"]), validate=True))
         base = _base(str(body["base"])) if "base" in body else None
         services = tuple(map(str, cast("list[object]", body.get("services", []))))

@@ -356,3 +356,19 @@ def test_a_damaged_plan_is_a_usage_error(orbctl: Orbctl) -> None:
     result = orbctl("apply", "my.plan")
     assert result.exit_code == 2
     assert "is not a plan, or is damaged" in result.stderr
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_a_plan_may_be_formatted_again(orbctl: Orbctl, cluster: FakeCluster, encoding: str) -> None:
+    orbctl("plan", "-o", "my.plan")
+    body = json.loads(Path("my.plan").read_text())
+    Path("my.plan").write_text(json.dumps(body, sort_keys=True, separators=(",", ":")), encoding)
+    assert orbctl("apply", "my.plan", "-d").exit_code == 0
+    assert len(cluster.asked("Apply")) == 1
+
+
+def test_a_piped_plan_is_refused_as_a_plan(orbctl: Orbctl) -> None:
+    orbctl("plan", "-o", "my.plan")
+    result = orbctl("apply", "-f", "-", given=Path("my.plan").read_text())
+    assert result.exit_code == 2
+    assert "a saved plan cannot be read from a pipe" in result.stderr
