@@ -221,3 +221,16 @@ def test_every_unit_may_have_a_fraction() -> None:
         43_200_000,
         150_000,
     ]
+
+
+@pytest.mark.parametrize(
+    ("text", "ago"),
+    [
+        ("1699999940", 60_000),
+        ("1699999999.750000000", 250),
+        ("90", 90_000),
+        ("2023-11-14t22:13:20z", 0),
+    ],
+)
+def test_a_moment_may_be_a_unix_time_or_in_lower_case(text: str, ago: int) -> None:
+    assert parse_moment(text, NOW) == NOW - ago
