@@ -183,13 +183,14 @@ def in_columns(history: History, columns: int) -> list[float | None]:
 def gaps(history: History, zone: dt.tzinfo | None = None) -> list[str]:
     """The periods without measurements, such as `from 12:10 to 12:25`."""
     found = []
-    style = "%b %d %H:%M" if history.until - history.since > DAY_MS else "%H:%M"
+    is_long = history.until - history.since > DAY_MS
     end: int = history.since
     spans = [(point.at, point.at + point.length_ms) for point in history.points]
     for start, next_end in (*spans, (history.until, history.until)):
         if start - end >= GAP_MS_MIN:
-            first, last = (_local(at, zone).strftime(style) for at in (end, start))
-            found.append(f"from {first} to {last}")
+            first, last = _local(end, zone), _local(start, zone)
+            style = "%b %d %H:%M" if is_long or first.date() != last.date() else "%H:%M"
+            found.append(f"from {first:{style}} to {last:{style}}")
         end = max(end, next_end)
     more = len(found) - GAPS_MAX
     return [*found[:GAPS_MAX], f"and {more} more times"] if more > 0 else found

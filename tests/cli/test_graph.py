@@ -182,3 +182,8 @@ def test_names_and_metrics_are_completed(orbctl: Orbctl, cluster: FakeCluster) -
 
     assert offered("graph", "") == ["web", "n1"]
     assert offered("graph", "web", "cpu") == ["cpu", "cpu-pressure"]
+
+
+def test_a_gap_over_midnight_has_its_dates() -> None:
+    (gap,) = gaps(a_history([*[None] * 23, 1.0], HOUR), dt.UTC)
+    assert gap == "from May 01 12:00 to May 02 11:00"
