@@ -1,38 +1,31 @@
 """`orbctl undo`: restores an app to an earlier release, and waits for it."""
 
-import sys
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, Final, NamedTuple, cast
+from typing import TYPE_CHECKING, Final, cast
 
 import click
 
 from cli.apply import release_option, report_and_wait
-from cli.apply_release import takes_steps, wait_for_paused_release
+from cli.apply_release import wait_for_paused_release
 from cli.completion import complete_name
 from cli.fetching import fetch_images, no_fetch_option
-from cli.formatting import listed, plain
-from cli.formatting import now as time_now
+from cli.formatting import plain
 from cli.naming import find_app, is_number, split_release
 from cli.older_servers import changed_parts, is_outdated
 from cli.plan import show
 from cli.queries import Query, Unsupported
-from cli.scope import Scope, confirm, timeout_option, with_scope
+from cli.scope import Scope, timeout_option, with_scope
 from cli.screen import note
+from cli.undo_questions import Target, ask_or_warn, target_of
 from orb.errors import Conflict, InvalidInput, NotFound, OrbError
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from cli.client import Client
-    from orb.cluster import EventView, ReleaseView
-
-JUST_MS: Final = 120_000
-"""A second undo within this time was probably meant as the first one."""
+    from orb.cluster import ReleaseView
 
 NOT_YET: Final = "nothing is undone until the images are there, and Ctrl-C cancels the undo"
-
-COMPARE_WITHIN_S: Final = 2.0
-"""The timeout for checking whether somebody has already undone the release, in seconds."""
 
 
 @click.command()
@@ -52,8 +45,8 @@ COMPARE_WITHIN_S: Final = 2.0
     "--yes",
     is_flag=True,
     help=(
-        "Do not ask. Undo asks only right after an undo or an automatic rollback, and before it "
-        "stops a database that a rollback has kept."
+        "Do not ask. Undo asks only right after an undo, an automatic rollback or a changed "
+        "secret, and before it stops a database that a rollback has kept."
     ),
 )
 @no_fetch_option
@@ -99,7 +92,7 @@ def undo(
         scope.run(plan)
         return
     target = scope.run(lambda client: _target(client, environment, names, number))
-    _ask_or_warn(target, number, yes=yes)
+    ask_or_warn(target, number, yes=yes, with_secrets=with_secrets)
 
     async def work(client: "Client") -> None:
         seconds = None if detach else timeout
@@ -121,39 +114,16 @@ def undo(
     scope.run(work)
 
 
-class _Target(NamedTuple):
-    """The requested undo."""
-
-    app: str
-    services: tuple[str, ...]
-    """The services to restore; empty for the whole app."""
-    current: "ReleaseView | None"
-    """The current release, if there is one."""
-    undone: int = 0
-    """The release that the current one has just undone."""
-    has_just_returned: bool = False
-    """Whether the current one is an undo or a rollback that is under way or has just ended."""
-
-
 async def _target(
     client: "Client", environment: str, names: tuple[str, ...], number: int | None
-) -> _Target:
+) -> Target:
     """Resolve the arguments. Raises NotFound, InvalidInput."""
     app, services = await _find_app_and_services(client, environment, names)
-    found = await client.get(Query(kind="releases", environment=environment, app=app, limit=1))
-    if not found:
-        return _Target(app, services, None)
-    current = cast("ReleaseView", found[0])
-    if number is not None:
-        return _Target(app, services, current)
-    if current.automatic and not services:
-        await client.plan_undo(environment, app, None)  # fails before the confirmation prompt
-    undone = 0 if services else await _undone_release(client, environment, current)
-    return _Target(app, services, current, undone, await _has_just_returned(client, current))
+    return await target_of(client, environment, app, services, number)
 
 
 async def _fetch(
-    client: "Client", scope: Scope, target: _Target, number: int | None, *, secrets: bool
+    client: "Client", scope: Scope, target: Target, number: int | None, *, secrets: bool
 ) -> bool:
     """Have nodes get the former images; return whether that took time. The undo must then not
     replace a repair that somebody has released meanwhile. Raises Failed, Conflict."""
@@ -182,7 +152,7 @@ async def _fetch(
     return await fetch_images(client, FetchImagesRequest(undo=asked), before_wait)
 
 
-async def _pause(client: "Client", target: _Target) -> list[str]:
+async def _pause(client: "Client", target: Target) -> list[str]:
     """Keep the release that is to be undone from reaching further replicas, and say so. It stays
     paused if the undo is given up: nobody has said that it is good. Raises OrbError."""
     seen = target.current
@@ -244,7 +214,7 @@ def _too_old_for(services: tuple[str, ...]) -> "Iterator[None]":
 
 
 @contextmanager
-def _explain_overtaken(target: _Target) -> "Iterator[None]":
+def _explain_overtaken(target: Target) -> "Iterator[None]":
     """Explains a refusal that another release has caused. The same command could now revert that
     one, so the remedy asks for a number. Raises Conflict."""
     try:
@@ -258,99 +228,6 @@ def _explain_overtaken(target: _Target) -> "Iterator[None]":
             remedy=f"look at `orbctl rollout history {target.app}`; if you still want to go back, "
             f"name the release: `orbctl undo {named} RELEASE`",
         ) from None
-
-
-async def _undone_release(client: "Client", environment: str, current: "ReleaseView") -> int:
-    """The release before *current*, if *current* undid it; 0 if not, or if the check takes too
-    long, because an undo is urgent."""
-    import asyncio
-
-    last = current.number - 1
-    if last < 2 or current.restores or not _is_new(current):
-        return 0
-    with suppress(OrbError, TimeoutError):
-        async with asyncio.timeout(COMPARE_WITHIN_S):
-            before = await client.plan_undo(environment, current.app, last - 1)
-            if not before.changed:
-                between = await client.plan_undo(environment, current.app, last)
-                return last if between.changed else 0
-    return 0
-
-
-async def _has_just_returned(client: "Client", current: "ReleaseView") -> bool:
-    """Whether the release is an undo or a rollback that is under way or has just ended. It may take
-    minutes, and `apply` only exits after it."""
-    import asyncio
-
-    if not current.restores:
-        return False
-    if _is_new(current):
-        return True
-    with suppress(OrbError, TimeoutError):
-        async with asyncio.timeout(COMPARE_WITHIN_S):
-            if current.status == "rolling":  # with steps, it continues a canary that may be bad
-                return not await takes_steps(client, current)
-            query = Query(kind="events", environment=current.environment, app=current.app)
-            events = cast("tuple[EventView, ...]", await client.get(query))
-            return any(one.kind == f"release.{current.status}" and _is_new(one) for one in events)
-    return False
-
-
-def _is_new(view: "ReleaseView | EventView") -> bool:
-    return abs(time_now() - view.time) < JUST_MS
-
-
-def _ask_or_warn(target: _Target, number: int | None, *, yes: bool) -> None:
-    """Say what the undo may do unexpectedly; ask if it names no release. Raises Declined."""
-    if stops := _stop_of_spared(target, number):
-        if number is None and not yes:
-            confirm(stops, yes=False)
-        else:
-            note(f"warning: {stops}")
-    elif number is None:
-        _ask_if_just_undone(target, yes=yes)
-
-
-def _stop_of_spared(target: _Target, number: int | None) -> str:
-    """What the undo does to databases that the current rollback has kept; empty if nothing."""
-    back = target.current
-    if back is None or not back.spared or target.services or number not in {None, back.restores}:
-        return ""
-    them = "it" if len(back.spared) == 1 else "them"
-    return (
-        f"This stops {listed([*back.spared])}: release {back.restores} of {back.app} did not run "
-        f"{them}, and the rollback has kept {them}."
-    )
-
-
-def _ask_if_just_undone(target: _Target, *, yes: bool) -> None:
-    """Ask for confirmation after a recent undo: if two people undo a bad release, the second would
-    restore it or go back too far. Raises Declined."""
-    release, undone = target.current, target.undone
-    if release is None or (target.services and not changed_parts(release) & set(target.services)):
-        return  # the last undo was for other services
-    if target.has_just_returned and release.automatic:
-        said = (
-            f"The previous release of {release.app} failed, and Orb has already returned to "
-            f"release {release.restores}. This goes back further."
-        )
-    elif target.has_just_returned:
-        said = (
-            f"{release.author} has just returned {release.app} to release "
-            f"{release.restores}. This reverts that."
-        )
-    elif undone:
-        said = (
-            f"{release.author} has just replaced release {undone} of {release.app} with the "
-            f"version before it. This brings release {undone} back, or goes back further."
-        )
-    else:
-        return
-    # Scripts for 0.1 pass no -y. That version refused only after a rollback.
-    if not yes and (release.automatic or sys.stdin.isatty()):
-        confirm(said, yes=False)
-    else:
-        note(f"warning: {said}")
 
 
 def _unambiguous_arguments(

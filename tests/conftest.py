@@ -104,7 +104,7 @@ def patience(monkeypatch: pytest.MonkeyPatch) -> None:
         "channels.WHY_S",
         "completion.COMPLETE_WITHIN_S",
         "early_lines.FINISH_S",
-        "undo.COMPARE_WITHIN_S",
+        "undo_questions.COMPARE_WITHIN_S",
     ):
         monkeypatch.setattr(f"cli.{limit}", 60.0)
 

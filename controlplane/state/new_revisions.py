@@ -78,7 +78,7 @@ def put(state: State, stamp: Stamp, made: Release, spec: ServiceSpec, origin: Or
         replicas.begin_anew(state, old, service)
     else:
         running = None if restarts else _running_revision(state, key, spec)
-        inherits = (restarts or origin.is_side_effect) and _needs_approval(state, old)
+        inherits = (restarts or origin.is_side_effect) and needs_approval(state, old)
         was_off = old is None or (state.rules >= NOT_FROM_ZERO_RULES and is_off(old.spec))
         has_run = inherits or not was_off
         rollout = next_rollout(state, old, running or made.number, stamp.now)
@@ -119,7 +119,7 @@ def _change_nodes(state: State, key: ServiceKey, old: ServiceSpec, spec: Service
         left_folders.begin_again(state, key)
 
 
-def _needs_approval(state: State, old: Service | None) -> bool:
+def needs_approval(state: State, old: Service | None) -> bool:
     """Whether a person has yet to approve a step of the service."""
     if old is None or old.spec.rollout is None or state.rules < NOT_FROM_ZERO_RULES:
         return False

@@ -175,6 +175,8 @@ def _why_no_target(state: State, now: Release, command: UndoRelease) -> str:
         why = f"{now.app.app} has nothing to undo: its earlier releases have the same manifest"
         return f"{why}{_other_secrets(state, now)}"
     if to is None:
+        if hint := "" if command.with_secrets else _other_secrets(state, now):
+            return f"{now.app.app} has no other version that had not failed{hint}"
         return f"{now.app.app} has no earlier release to go back to that had not failed"
     kept = _spans(sorted(state.releases[now.app]))
     return f"{now.app.app} has no release {to} any more, or never had; kept are {kept}"
@@ -187,6 +189,7 @@ def _other_secrets(state: State, now: Release) -> str:
         for number, each in state.releases[now.app].items()
         if number < now.number
         and each.status is ReleaseStatus.DONE
+        and not has_failed(state, each)
         and _secrets_of(each) != _secrets_of(now)
     )
     number = max(others, default=None)

@@ -10,7 +10,7 @@ from controlplane.state.commands import Answer, Applied, Refused, RemoveSecret, 
 from controlplane.state.externals import KEEPS_RESTORED_RULES, KEEPS_SECRETS_RULES
 from controlplane.state.failed_rollbacks import release_before_rollback
 from controlplane.state.former_revisions import last_done
-from controlplane.state.new_revisions import Origin
+from controlplane.state.new_revisions import Origin, needs_approval
 from controlplane.state.records import SecretKey, StoredSecret
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import SECRETS_MAX, State
@@ -129,10 +129,19 @@ def _roll_users(state: State, stamp: Stamp, key: SecretKey) -> Answer:
         if isinstance(changed, AppSpec) and changed != spec:
             origin = Origin(is_side_effect=True)
             made = releases.release(state, stamp, app, changed, f"secret {name} changed", origin)
-            is_paused = state.releases[app][made.number].status is ReleaseStatus.PAUSED
-            how = f", paused as the one before: `orbctl rollout resume {app.app}`"
-            lines.append(f"{app.app}: release {made.number}{how if is_paused else ''}")
+            lines.append(f"{app.app}: release {made.number}{_wait(state, app, made.number)}")
     return Applied(number=len(lines), details=tuple(lines))
+
+
+def _wait(state: State, app: AppKey, number: int) -> str:
+    """What a person must do before the release is complete, as the end of its line."""
+    release = state.releases[app][number]
+    if release.status is ReleaseStatus.PAUSED:
+        return f", paused as the one before: `orbctl rollout resume {app.app}`"
+    services = (state.services.get(ServiceKey(*app, one.name)) for one in release.spec.services)
+    if any(needs_approval(state, one) for one in services):
+        return f", which is only complete after approval: `orbctl rollout promote {app.app}`"
+    return ""
 
 
 def _outdated(state: State, secret: StoredSecret) -> Iterator[tuple[AppKey, AppSpec]]:

@@ -426,3 +426,26 @@ def test_an_undo_asks_after_somebody_has_applied_the_old_version_again(
     assert orbctl("undo", "shop", "-y", "-d").exit_code == 0
     cluster.plans_of_undo = {}  # release 4 has only started tasks anew
     assert orbctl("undo", "shop", "-d", given=Terminal()).exit_code == 0
+
+
+@pytest.mark.parametrize(
+    ("flags", "changing", "has_terminal", "expected"),
+    [
+        ((), [0], True, (1, True, 0)),
+        ((), [0], False, (0, True, 1)),
+        (("-y",), [0], True, (0, True, 1)),
+        (("--with-secrets",), [0], True, (0, False, 1)),
+        (("2",), [0], True, (0, False, 1)),
+        ((), [0, 3], True, (0, False, 1)),  # servers of 0.1 restore the secret
+        ((), [], True, (0, False, 1)),
+    ],
+)
+def test_an_undo_says_that_it_skips_a_changed_secret(
+    orbctl, cluster, flags, changing, has_terminal, expected
+) -> None:
+    cluster.services = [a_service_view()]
+    cluster.releases = [a_release_view(4, parts=("secret key", "web"))]
+    cluster.plans_of_undo = dict.fromkeys(changing, replace(cluster.plan, changed=True))
+    result = orbctl("undo", "shop", *flags, "-d", given=Terminal(b"n\n") if has_terminal else None)
+    is_told = "The last release of shop only changed the secret key" in result.stderr
+    assert (result.exit_code, is_told, len(undone(cluster))) == expected

@@ -30,7 +30,7 @@ from orb.contents import CONTENT_BYTES_MAX, FileKind, SecretSpec, digest_of
 from orb.ids import AppKey, Millis, ServiceKey
 from orb.lifecycle import ReleaseStatus
 from orb.spec import AppSpec
-from orb.traffic import Ingress
+from orb.traffic import Ingress, RolloutSpec
 from tests.factories import (
     NOW,
     a_grant,
@@ -519,3 +519,30 @@ def test_a_rollback_keeps_a_stored_certificate_that_was_renewed_since() -> None:
     set_pass(state, b"renewed")
     do(state, RollBack(app=SHOP, number=3, cause="web/1 failed", service="web"))
     assert state.releases[SHOP][4].spec.secrets == (replace(secret, digest=digest_of(b"renewed")),)
+
+
+def test_an_undo_names_the_old_secret_although_an_earlier_release_has_failed() -> None:
+    state = State()
+    set_pass(state, b"old")
+    for number, status in enumerate((ReleaseStatus.FAILED, ReleaseStatus.DONE), start=1):
+        apply_shop(state, status.name.encode(), stored=True)
+        do(state, SetReleaseStatus(app=SHOP, number=number, status=status))
+    set_pass(state, b"new")
+    assert do(state, UndoRelease(app=SHOP)) == Refused(
+        "shop has no other version that had not failed; only stored secrets were different: "
+        "`orbctl undo shop 2 --with-secrets` brings back the old ones"
+    )
+
+
+@pytest.mark.parametrize(("approve", "name"), [(True, "db"), (False, "db"), (True, "web")])
+def test_a_new_secret_says_that_its_release_needs_approval(approve, name) -> None:
+    state, spec = State(), shop(stored=True)
+    steps = RolloutSpec(steps=(50, 100), approve=approve)
+    services = (replace(one, rollout=steps) if one.name == name else one for one in spec.services)
+    set_pass(state, b"old")
+    spec = replace(spec, services=tuple(services))
+    do(state, ApplyApp(environment="default", spec=spec, contents=(b"one",)))
+    do(state, SetReleaseStatus(app=SHOP, number=1, status=ReleaseStatus.DONE))
+    wait = ", which is only complete after approval: `orbctl rollout promote shop`"
+    line = f"shop: release 2{wait if approve and name == 'db' else ''}"
+    assert set_pass(state, b"new") == Applied(number=1, details=(line,))

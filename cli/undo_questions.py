@@ -1,0 +1,178 @@
+"""Asks before an undo that probably does something else than the user expects."""
+
+import sys
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final, NamedTuple, cast
+
+from cli.apply_release import takes_steps
+from cli.formatting import listed
+from cli.formatting import now as time_now
+from cli.older_servers import changed_parts
+from cli.queries import Query
+from cli.scope import confirm
+from cli.screen import note
+from orb.errors import OrbError
+
+if TYPE_CHECKING:
+    from cli.client import Client
+    from orb.cluster import EventView, ReleaseView
+
+JUST_MS: Final = 120_000
+"""A second undo within this time was probably meant as the first one."""
+
+COMPARE_WITHIN_S: Final = 2.0
+"""The timeout for checking whether somebody has already undone the release, in seconds."""
+
+
+class Target(NamedTuple):
+    """The requested undo."""
+
+    app: str
+    services: tuple[str, ...]
+    """The services to restore; empty for the whole app."""
+    current: "ReleaseView | None"
+    """The current release, if there is one."""
+    undone: int = 0
+    """The release that the current one has just undone."""
+    has_just_returned: bool = False
+    """Whether the current one is an undo or a rollback that is under way or has just ended."""
+    secret: str = ""
+    """The stored secret whose change made the current one, if a plain undo goes back further."""
+
+
+async def target_of(
+    client: "Client", environment: str, app: str, services: tuple[str, ...], number: int | None
+) -> Target:
+    """Find out what has just happened to the app. Raises OrbError."""
+    found = await client.get(Query(kind="releases", environment=environment, app=app, limit=1))
+    if not found:
+        return Target(app, services, None)
+    current = cast("ReleaseView", found[0])
+    if number is not None:
+        return Target(app, services, current)
+    if current.automatic and not services:
+        await client.plan_undo(environment, app, None)  # fails before the confirmation prompt
+    if secret := await _skipped_secret(client, current, services):
+        return Target(app, services, current, secret=secret)
+    undone = 0 if services else await _undone_release(client, environment, current)
+    return Target(app, services, current, undone, await _has_just_returned(client, current))
+
+
+async def _skipped_secret(
+    client: "Client", current: "ReleaseView", services: tuple[str, ...]
+) -> str:
+    """The secret whose change has made *current*, if an undo reverts an earlier change instead.
+    Servers of 0.1 restore the secret."""
+    import asyncio
+
+    app = current.environment, current.app
+    parts = (one.partition(" ") for one in sorted(changed_parts(current)))
+    found = [name for kind, _, name in parts if kind == "secret" and name]
+    if found and not current.restores:
+        with suppress(OrbError, TimeoutError):
+            async with asyncio.timeout(COMPARE_WITHIN_S):
+                asked = await client.plan_undo(*app, None, services=services)
+                one_back = await client.plan_undo(*app, current.number - 1)
+                return found[0] if asked.changed and not one_back.changed else ""
+    return ""
+
+
+async def _undone_release(client: "Client", environment: str, current: "ReleaseView") -> int:
+    """The release before *current*, if *current* undid it; 0 if not, or if the check takes too
+    long, because an undo is urgent."""
+    import asyncio
+
+    last = current.number - 1
+    if last < 2 or current.restores or not _is_new(current):
+        return 0
+    with suppress(OrbError, TimeoutError):
+        async with asyncio.timeout(COMPARE_WITHIN_S):
+            before = await client.plan_undo(environment, current.app, last - 1)
+            if not before.changed:
+                between = await client.plan_undo(environment, current.app, last)
+                return last if between.changed else 0
+    return 0
+
+
+async def _has_just_returned(client: "Client", current: "ReleaseView") -> bool:
+    """Whether the release is an undo or a rollback that is under way or has just ended. It may take
+    minutes, and `apply` only exits after it."""
+    import asyncio
+
+    if not current.restores:
+        return False
+    if _is_new(current):
+        return True
+    with suppress(OrbError, TimeoutError):
+        async with asyncio.timeout(COMPARE_WITHIN_S):
+            if current.status == "rolling":  # with steps, it continues a canary that may be bad
+                return not await takes_steps(client, current)
+            query = Query(kind="events", environment=current.environment, app=current.app)
+            events = cast("tuple[EventView, ...]", await client.get(query))
+            return any(one.kind == f"release.{current.status}" and _is_new(one) for one in events)
+    return False
+
+
+def _is_new(view: "ReleaseView | EventView") -> bool:
+    return abs(time_now() - view.time) < JUST_MS
+
+
+def ask_or_warn(target: Target, number: int | None, *, yes: bool, with_secrets: bool) -> None:
+    """Say what the undo may do unexpectedly; ask if it names no release. Raises Declined."""
+    if stops := _stop_of_spared(target, number):
+        _say(stops, asks=number is None and not yes)
+    elif target.secret and not with_secrets:
+        said = (
+            f"The last release of {target.app} only changed the secret {target.secret}; "
+            "`--with-secrets` would revert that. This keeps the new secret and reverts the change "
+            "before it."
+        )
+        _say(said, asks=not yes and sys.stdin.isatty())
+    elif number is None:
+        _ask_if_just_undone(target, yes=yes)
+
+
+def _stop_of_spared(target: Target, number: int | None) -> str:
+    """What the undo does to databases that the current rollback has kept; empty if nothing."""
+    back = target.current
+    if back is None or not back.spared or target.services or number not in {None, back.restores}:
+        return ""
+    them = "it" if len(back.spared) == 1 else "them"
+    return (
+        f"This stops {listed([*back.spared])}: release {back.restores} of {back.app} did not run "
+        f"{them}, and the rollback has kept {them}."
+    )
+
+
+def _ask_if_just_undone(target: Target, *, yes: bool) -> None:
+    """Ask for confirmation after a recent undo: if two people undo a bad release, the second would
+    restore it or go back too far. Raises Declined."""
+    release, undone = target.current, target.undone
+    if release is None or (target.services and not changed_parts(release) & set(target.services)):
+        return  # the last undo was for other services
+    if target.has_just_returned and release.automatic:
+        said = (
+            f"The previous release of {release.app} failed, and Orb has already returned to "
+            f"release {release.restores}. This goes back further."
+        )
+    elif target.has_just_returned:
+        said = (
+            f"{release.author} has just returned {release.app} to release "
+            f"{release.restores}. This reverts that."
+        )
+    elif undone:
+        said = (
+            f"{release.author} has just replaced release {undone} of {release.app} with the "
+            f"version before it. This brings release {undone} back, or goes back further."
+        )
+    else:
+        return
+    # Scripts for 0.1 pass no -y. That version refused only after a rollback.
+    _say(said, asks=not yes and (release.automatic or sys.stdin.isatty()))
+
+
+def _say(said: str, *, asks: bool) -> None:
+    if asks:
+        confirm(said, yes=False)
+    else:
+        note(f"warning: {said}")
