@@ -110,6 +110,8 @@ class Progress:
     """Whether the follower reports a full disk."""
     owes_since: float = math.inf
     """Since when the follower answers, but stores none of the entries that it lacks."""
+    first_round: int = 0
+    """The read round in which this leader began to send to the follower."""
     round: int = 0
     """The newest read round that the follower has acknowledged."""
     snapshot: SnapshotInfo | None = None
@@ -146,6 +148,8 @@ class Core(ABC):
         self.leader_heard_at = float("-inf")
         self.election_at = 0.0
         self.progress: dict[str, Progress] = {}
+        self.read_round = 0
+        """Incremented by each barrier; heartbeats carry it (thesis 6.4)."""
         self.disk_full = False
         self.writing_since = math.inf
         """When the write to the log began that is in progress."""

@@ -22,8 +22,9 @@ class Greetings:
         self._words: dict[str, frozenset[str]] = {}
         self._removed: dict[str, str] = {}
         """The folders of removed members by name."""
-        self.predecessors: Callable[[str], set[str]] = lambda _peer: set()
-        """The folders of removed servers with the name of a learner that has not answered yet."""
+        self.awaits: Callable[[str], bool] = lambda _peer: False
+        """Whether this server leads and waits for the first answer of another. A follower's log may
+        be old: the other may have moved since, and lead."""
 
     def hello(self, identity: str, address: str, cut: int | None = None, client: str = "") -> Hello:
         """The greeting of this server."""
@@ -59,7 +60,8 @@ class Greetings:
 
     def note_removal(self, peer: str, identity: str) -> None:
         """Remember the folder of a removed member. Its greeting stays while it is told of that."""
-        self._removed[peer] = identity
+        if identity:  # else it has never answered, and the greeting may be older
+            self._removed[peer] = identity
 
     def is_of_removed(self, peer: str) -> bool:
         """Whether the last greeting under that name came from a removed member."""

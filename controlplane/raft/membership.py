@@ -32,8 +32,6 @@ class Membership(Core):
         self._voters: list[str] = []
         self._unknown: list[str] = []
         self._identities: dict[str, str] = {}
-        self._folders: dict[str, set[str]] = {}
-        """By name, the identities in all configurations that were known since the start."""
 
     @property
     def config(self) -> Configuration:
@@ -112,11 +110,9 @@ class Membership(Core):
     def _config_changed(self) -> None:
         self._voters = sorted(name for name, member in self.config.items() if member.votes)
         self._unknown = [name for name, member in self.config.items() if not member.identity]
-        for name in set(self._identities) - set(self.config):
-            del self._identities[name]  # the next server with this name has another folder
-        for _, config in self._configs:
-            for name, member in config.items():
-                self._folders.setdefault(name, set()).add(member.identity)
+        for name in list(self._identities):
+            if name not in self.config or self.is_awaited(name):
+                del self._identities[name]  # the next server with this name has another folder
         self.members_changed()
         if self.state == RaftState.LEADER:
             self.meet_followers()
@@ -126,15 +122,17 @@ class Membership(Core):
         now = self.around.clock()
         for name in self.config:
             if name != self.name and name not in self.progress:
-                self.progress[name] = Progress(next=self.journal.last_index + 1, heard_at=now)
+                self.progress[name] = Progress(
+                    next=self.journal.last_index + 1, heard_at=now, first_round=self.read_round
+                )
         for name in set(self.progress) - set(self.config):
             del self.progress[name]
 
-    def predecessors(self, name: str) -> set[str]:
-        """The folders of removed servers with the name of a learner that has not answered yet."""
+    def is_awaited(self, name: str) -> bool:
+        """Whether a server was added, but has not answered yet. Only its address tells it from a
+        removed one with its name."""
         member = self.config.get(name)
-        is_awaited = member is not None and not member.votes and not member.identity
-        return self._folders[name] - {""} if is_awaited else set()
+        return member is not None and not member.votes and not member.identity
 
     def has_known_folder(self, peer: str, identity: str, message: Message) -> bool:
         """Whether *peer* still has its known folder. A server with an empty one has lost its votes
@@ -142,17 +140,23 @@ class Membership(Core):
         member = self.config.get(peer)
         if member is None:
             return True
-        is_answer = isinstance(message, AppendReply | SnapshotReply)
-        if identity in self.predecessors(peer) and not (is_answer and self.around.connected(peer)):
-            # Only an answer shows that it is at the address which was added. Without a connection
-            # to that address, it answers what was sent before its removal.
-            return not is_answer
+        is_unproven = self.is_awaited(peer) and identity != self._identities.get(peer)
+        if is_unproven and not self._answers_at_added_address(peer, message):
+            return not isinstance(message, AppendReply | SnapshotReply) or message.term > self.term
         self._identities[peer] = identity
         if member.identity in {"", identity}:
             return True
         if self.state == RaftState.LEADER:
             self.send(peer, Stranger(self.term, identity))
         return not isinstance(message, Vote | PreVoteReply | AppendReply | SnapshotReply)
+
+    def _answers_at_added_address(self, peer: str, message: Message) -> bool:
+        """A predecessor that has hung answers what was sent before its removal. That has an earlier
+        round, because a barrier precedes each addition."""
+        progress = self.progress.get(peer)
+        if progress is None or not isinstance(message, AppendReply):
+            return False
+        return message.term == self.term and message.round >= progress.first_round
 
     def has_lost_folder(self, name: str) -> bool:
         """Whether a member answers with another folder than its known one."""

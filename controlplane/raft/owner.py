@@ -81,7 +81,9 @@ class ClusterLog:
             server.config[name].identity if name in server.config else ""
         )
         transport.has_left = lambda name: name not in server.config
-        transport.greetings.predecessors = server.predecessors
+        transport.greetings.awaits = lambda name: (
+            server.state == RaftState.LEADER and server.is_awaited(name)
+        )
         transport.receive = self._receive
         transport.arriving = lambda peer: self._guard(lambda: server.note_arriving(peer))
         server.choose_first_term()

@@ -27,11 +27,6 @@ ARRIVING_S_MAX: Final = 20.0
 class Replication(Core):
     """The part of a server that sends entries and counts acknowledgements."""
 
-    def __init__(self) -> None:
-        super().__init__()
-        self.read_round = 0
-        """Incremented by each barrier; heartbeats carry it (thesis 6.4)."""
-
     def replicate(self, now: float) -> float:
         """Send pending entries to all followers; returns when the next heartbeat is due."""
         due = now + self.settings.heartbeat_s

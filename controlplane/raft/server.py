@@ -325,6 +325,7 @@ class Server(Elections, Founding, Receiver, Reads, Purge):
             self.progress = {}
             self.abandon()
             self.fail_reads()
+            self.members_changed()  # a follower tries all addresses of an awaited server
 
     # -- members
 

@@ -173,6 +173,7 @@ class HardenedSyncObj(Server, SyncObj):  # type: ignore[misc] # pysyncobj has no
         self.meet_followers()
         self._SyncObj__onBecomeLeader()
         self.term_start = self.journal.last_index
+        self.members_changed()  # a leader tries fewer addresses of an awaited server
 
     def members_changed(self) -> None:
         """Tell pysyncobj and the transport the new members."""

@@ -174,11 +174,10 @@ class PeerTransport:
         unless that leads to another machine with its name, such as its predecessor."""
         if name not in self._known:
             return (self._guests[name],)
-        file = self.configured[name].address if name in self.configured else ""
-        predecessors = self.greetings.predecessors(name)
-        if self.greetings.identity(name) in predecessors:
+        if self.greetings.awaits(name):
             return (self._known[name],)
-        if predecessors or file == self._foreign.get(name):
+        file = self.configured[name].address if name in self.configured else ""
+        if file == self._foreign.get(name):
             file = ""
         places = (self._known[name], self.greetings.address(name), file)
         return tuple(dict.fromkeys(place for place in places if place))

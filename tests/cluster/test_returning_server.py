@@ -21,15 +21,40 @@ async def remove_a_dead_follower(cluster: Cluster) -> str:
     return name
 
 
-async def test_it_does_not_take_the_place_of_its_successor(tmp_path: Path) -> None:
+async def restart_from_snapshots(cluster: Cluster) -> None:
+    """The removal of a secret makes the servers take one."""
+    running = tuple(cluster.processes)
+    async with cluster.client() as client:
+        await client.store_secret("default", "key", b"content")
+        await client.remove_secret("default", "key")
+
+    async def have_snapshots() -> bool:
+        return all(any((cluster.folder / one).glob("snapshot-*[0-9]")) for one in running)
+
+    await patiently(have_snapshots)
+    await restart(cluster, *running)
+
+
+async def restart(cluster: Cluster, *names: str) -> None:
+    cluster.kill(*names)
+    cluster.start(*names)
+    await cluster.leader()
+
+
+@pytest.mark.parametrize("leader_is", ["the same", "from a snapshot", "elected later"])
+async def test_it_does_not_take_the_place_of_its_successor(tmp_path: Path, leader_is: str) -> None:
     with a_cluster(tmp_path) as cluster:
         name = await remove_a_dead_follower(cluster)
+        if leader_is == "from a snapshot":
+            await restart_from_snapshots(cluster)
         ports = (free_port(), free_port())
         async with cluster.client() as client:
             await client.add_server(name, *(f"127.0.0.1:{port}" for port in ports))
         cluster.start(name)
         await patiently(lambda: cluster.digest(name))
         old = cluster.processes["old"] = cluster.processes.pop(name)
+        if leader_is == "elected later":
+            await restart(cluster, *(one for one in cluster.names if one != name))
         cluster.ports[name] = ports
         new = f"{name}={cluster.place(name)}"
         code, told = await cluster.orbctl("server", "add", new, "--timeout=3s")
