@@ -10,7 +10,7 @@ from typing import Final
 
 from orb.config import load, option
 from orb.config_kinds import (
-    NAME,
+    NODE_NAME,
     PATH,
     SERVERS,
     SWITCH,
@@ -82,7 +82,7 @@ def _count(key: str, text: str) -> int:
 class AgentConfig:
     """What an `orb-agent` must know."""
 
-    name: str = option(NAME, "the name of this node, as in its certificate")
+    name: str = option(NODE_NAME, "the name of this node, as in its certificate")
     servers: tuple[Address, ...] = option(
         SERVERS,
         "the addresses of servers, with port 7400 by default; one that answers is enough "

@@ -29,10 +29,10 @@ from cli.contexts import (
 )
 from cli.formatting import count, plain
 from cli.screen import note
-from orb.config_kinds import CLIENT_PORT, parse_name, parse_server
+from orb.config_kinds import CLIENT_PORT, COMMON_NAME_MAX, parse_name, parse_server
 from orb.errors import Conflict, InvalidInput
 from orb.file_permissions import reachable
-from orb.tls import COMMON_NAME_MAX, Identity, cluster_mark
+from orb.tls import Identity, cluster_mark
 
 FORGOTTEN_TOO = (
     "Renewed certificates also work for people, nodes and servers that you have removed: delete "

@@ -11,10 +11,10 @@ from cli.formatting import coloured, count
 from cli.output import document_option, listing, print_document
 from cli.safe_output import outlast_readers
 from cli.scope import Scope, confirm, finish, timeout_option, with_scope, yes_option
-from cli.screen import Screen, note
+from cli.screen import Screen
 from cli.tables import table
 from orb.cluster import ServerView, StatusView
-from orb.config_kinds import NAME, ServerAddress, parse_server
+from orb.config_kinds import SERVER_NAME, ServerAddress, parse_server
 from orb.errors import Conflict, InvalidInput, NoQuorum, NotFound, Unavailable, Unknown
 
 if TYPE_CHECKING:
@@ -148,14 +148,6 @@ def replace(scope: Scope, *, old: str, new: str, yes: bool, timeout: float) -> N
             click.echo(f"server {old} is removed")
         leaves = old if gone is not None and old != chosen.name else ""
         address = await _join_in_time(client, chosen, leaves, timeout)
-        if gone is not None and gone.address == address != str(chosen.place.client):
-            note(
-                f"warning: {chosen.name} answers at the old address {address}: keep that machine "
-                "and its data folder\n"
-                "  → if you started the new server there, nothing is wrong\n"
-                f"  → if {chosen.place.client} is another machine, the old server has "
-                "returned: stop it for good and repeat this command"
-            )
         listed = with_new(client.context, address, gone.address if gone else "")
         update_context(client.context, listed)
 
@@ -204,9 +196,12 @@ async def _status_and_membership(client: "Client", old: str, new: New) -> tuple[
 
 def read_new(text: str) -> New:
     """Parse `s4=10.0.0.4:7400:7401`. Raises InvalidInput."""
+    from orb.tls import check_length
+
     name, _, place = text.partition("=")
+    check_length(f"server:{name}")
     try:
-        return New(NAME.parse(name), parse_server(place))
+        return New(SERVER_NAME.parse(name), parse_server(place))
     except ValueError as error:
         raise InvalidInput(
             f"the new server: {error}", remedy="write it as s4=10.0.0.4, or s4=10.0.0.4:7400:7401"
@@ -260,7 +255,7 @@ async def _join(client: "Client", new: New, leaves: str) -> str:
 
 
 def _address_of(view: StatusView, new: New) -> str:
-    """The servers correct a mistyped address. Those of 0.1, which show no versions, may know only
+    """The servers correct a mistyped port. Those of 0.1, which show no versions, may know only
     the one for servers."""
     found = _find(view, new.name)
     if found is None or not found.version or found.address == str(new.place.peer):

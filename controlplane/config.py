@@ -22,9 +22,9 @@ from orb.config import load, option
 from orb.config_kinds import (
     ADDRESS,
     CLIENT_PORT,
-    NAME,
     PATH,
     PEER_PORT,
+    SERVER_NAME,
     SWITCH,
     TEXT,
     Address,
@@ -58,7 +58,7 @@ _PRIVATE_TMP: Final = re.compile(rb"/systemd-private-\w+-orb-server\S*/tmp ")
 
 
 def _parse(name: str, text: str) -> ServerAddress:
-    NAME.parse(name)
+    SERVER_NAME.parse(name)
     return parse_server(text)
 
 
@@ -84,7 +84,7 @@ def _directory(text: str) -> str:
 class ServerConfig:
     """The options of an `orb-server`."""
 
-    name: str = option(NAME, "the name of this server, as in its certificate")
+    name: str = option(SERVER_NAME, "the name of this server, as in its certificate")
     servers: Mapping[str, ServerAddress] = option(
         pairs_of("NAME=HOST[:PORT[:PEER_PORT]],…", _parse),
         "all servers of the cluster, including this one, with the addresses for orbctl "

@@ -13,6 +13,9 @@ T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
 E = TypeVar("E", bound=Enum)
 
+COMMON_NAME_MAX: Final = 64
+"""The most characters of a name in a certificate (RFC 5280), with `node:` before it."""
+
 _LABEL: Final = re.compile(r"[a-z0-9]([-a-z0-9]*[a-z0-9])?")
 
 
@@ -197,8 +200,15 @@ def words_of(metavar: str, parse: Callable[[str], T]) -> Kind[tuple[T, ...]]:
     return Kind(metavar, lambda value: tuple(map(parse, _words(value))), repeatable=True)
 
 
+def _certified_name(role: str) -> Kind[str]:
+    """A name that follows *role* in a certificate, which limits its length."""
+    return Kind("NAME", lambda value: parse_name(value, COMMON_NAME_MAX - len(f"{role}:")))
+
+
 TEXT: Final[Kind[str]] = Kind("TEXT", _string)
 NAME: Final[Kind[str]] = Kind("NAME", parse_name)
+SERVER_NAME: Final[Kind[str]] = _certified_name("server")
+NODE_NAME: Final[Kind[str]] = _certified_name("node")
 PATH: Final[Kind[Path]] = Kind("PATH", _path)
 ADDRESS: Final[Kind[Address]] = Kind("HOST:PORT", lambda value: parse_address(_string(value)))
 SERVERS: Final[Kind[tuple[Address, ...]]] = Kind(

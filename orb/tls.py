@@ -21,6 +21,7 @@ from orb.certificate_files import (
     read_certificate,
     write_together,
 )
+from orb.config_kinds import COMMON_NAME_MAX
 from orb.errors import InvalidInput, NotFound
 from orb.file_permissions import how_to_read, keep_key_private, reachable
 from orb.ids import Millis
@@ -47,8 +48,6 @@ VALID_WITH_CA: Final = frozenset({"server", "node"})
 is behind accepts renewed ones. Not those of people: a refusal stops no service there, and one from
 a clock that is ahead would work in spite of `orbctl forget`."""
 
-COMMON_NAME_MAX: Final = 64
-"""The most characters of a name in a certificate (RFC 5280), with `node:` before it."""
 CLUSTER_MARK_DIGITS: Final = 12
 """Long enough that two clusters on one machine never have the same mark."""
 _MARK_KEPT: Final = re.compile(rb"mark-([0-9a-f]{12})\.ca\.orb")

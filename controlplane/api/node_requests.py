@@ -3,11 +3,11 @@
 from typing import Final
 
 from controlplane.state.commands import RenameNode, SetLabels
-from orb.config_kinds import parse_name
+from orb.config_kinds import COMMON_NAME_MAX, parse_name
 from orb.constraints import check_label
 from orb.errors import InvalidInput
 from orb.ids import NodeName
-from orb.tls import COMMON_NAME_MAX, Identity, check_length
+from orb.tls import Identity, check_length
 from orb.v1 import control_pb2 as pb
 
 LABELS_MAX: Final = 200

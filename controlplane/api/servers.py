@@ -6,7 +6,7 @@ from typing import Final, Protocol
 from controlplane.api.agreement import too_old, why_not_here
 from controlplane.raft.log import LogStatus, Member, Members, Role
 from orb.concurrency import run_to_its_end
-from orb.config_kinds import ADDRESS, NAME
+from orb.config_kinds import ADDRESS, SERVER_NAME
 from orb.errors import Conflict, InvalidInput, NotFound, NotLeader, Unavailable
 from orb.ids import ServerName
 from orb.logs import Logger
@@ -149,7 +149,7 @@ def _find(status: LogStatus, name: ServerName) -> Member | None:
 
 def _name(text: str) -> ServerName:
     try:
-        return ServerName(NAME.parse(text))
+        return ServerName(SERVER_NAME.parse(text))
     except ValueError as error:
         raise InvalidInput(f"the server's name: {error}") from None
 

@@ -1,13 +1,10 @@
 """Names that are probably not what the user means."""
 
-from dataclasses import replace
-
 import grpc
 import pytest
 
 from tests.cli.conftest import Orbctl
-from tests.cli.fake_control import FakeCluster, Refusal, a_status
-from tests.cli.test_server import a_server
+from tests.cli.fake_control import FakeCluster, Refusal
 
 
 @pytest.mark.parametrize("words", ["wbe", "--node n9", "wbe -o json"])
@@ -34,12 +31,10 @@ def test_the_loss_of_ones_own_access_is_announced_before_the_question(orbctl: Or
     assert "lose your own access" in orbctl("forget", "--user", "admin").stderr
 
 
-@pytest.mark.parametrize("host", ["10.0.0.2", "10.0.0.9"])
-def test_a_replaced_server_that_returns_is_not_taken_for_the_new_one(
-    orbctl: Orbctl, cluster: FakeCluster, host: str
+@pytest.mark.parametrize("name", ["S_4", "s" * 58])
+def test_the_name_of_a_new_server_must_fit_into_a_certificate(
+    orbctl: Orbctl, cluster: FakeCluster, name: str
 ) -> None:
-    old = replace(a_server("s2"), version="0.2.0")
-    cluster.status = a_status(servers=(a_server("s1", "leader"), old))
-    result = orbctl("server", "replace", "s2", f"s2={host}", "-y")
-    assert ("answers at the old address" in result.stderr) == (host != "10.0.0.2")
-    assert ("new server there, nothing is wrong" in result.stderr) == (host != "10.0.0.2")
+    result = orbctl("server", "add", f"{name}=10.0.0.4")
+    assert (result.exit_code, "at most 57" in result.stderr) == (2, True)
+    assert cluster.asked("AddServer") == []
