@@ -16,6 +16,9 @@ from orb.lifecycle import NodeStatus
 
 FORMER_NAMES_MAX: Final = 5
 """Former names that are stored for a node; the oldest are dropped first."""
+REMOVED: Final = "(removed)"
+"""Marks the records of a removed node once another one takes its name. That one must not count as
+asked for a folder, which it may have. No node can have such a name."""
 
 
 def rename(state: State, stamp: Stamp, command: RenameNode) -> Answer:
@@ -32,7 +35,7 @@ def rename(state: State, stamp: Stamp, command: RenameNode) -> Answer:
     renamed = _with_name(state.nodes[old], new)
     indexes.drop_node(state, old)
     indexes.put_node(state, renamed)
-    _rename_in_records(state, {old: new})
+    _rename_in_records(state, {old: new, new: NodeName(f"{new}{REMOVED}")})
     forgotten.note_node(state, node)
     what = f"{old} was renamed to {new} by wish of {stamp.author}"
     events.record(state, stamp, "node.renamed", what, About(node=new))

@@ -26,6 +26,7 @@ from tests.reconcilers.test_database_folders import FILES, db, prepared
 from tests.reconcilers.test_joiners import Real
 from tests.reconcilers.test_left_folders import DONE, down
 from tests.reconcilers.test_several_folders import release
+from tests.reconcilers.test_shared_folders import without_paths
 from tests.reconcilers.test_taken_room import sized
 from tests.reconcilers.volume_histories import Disks, Version
 
@@ -134,6 +135,22 @@ def test_the_name_of_another_node_or_of_lost_data_is_refused() -> None:
         "shop.db/1 has had its data on a removed node n2",
         "there is a node n3 already",
     ]
+
+
+def test_a_node_is_asked_for_a_folder_that_a_removed_one_of_its_name_has_lacked() -> None:
+    toy = Real(nodes=3)
+    having = without_paths(toy)
+    toy.set_availability("n3", Availability.CORDONED)
+    toy.apply_app(db())
+    toy.run(20)
+    silence(toy, "n1")
+    toy.do(RemoveNode(node="n1"))
+    rename(toy, "n3", "n1")
+    having.add(("n1", FILES.source))
+    toy.run(60, step_ms=2_000)
+    toy.set_availability("n1", Availability.ACTIVE)
+    toy.run(120, step_ms=2_000)
+    assert (toy.living(), having) == (["db/1@n1 r1 RUNNING"], {("n1", FILES.source)})
 
 
 def test_services_that_depend_on_the_name_are_named() -> None:
