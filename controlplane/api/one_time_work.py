@@ -13,7 +13,7 @@ from orb.contents import digest_of
 from orb.errors import Conflict
 from orb.ids import AppKey, ServiceKey
 from orb.lifecycle import TaskState
-from orb.spec import AppSpec, Condition, ServiceSpec
+from orb.spec import AppSpec, Condition, RestartCondition, ServiceSpec
 
 _ENDS_WITH_NODE: Final = (
     'with `restart: "no"`, a task is not replaced after the loss of its node unless Orb finds a '
@@ -23,6 +23,10 @@ _ENDS_WITH_NODE: Final = (
 _STARTS_AGAIN: Final = (
     'despite `restart: "no"`, a task starts again if its node is lost while it runs. '
     "Add `deploy.mode: replicated-job` to work that must not run twice"
+)
+_RUNS_BESIDE: Final = (
+    "if a node is silent for 15 s, its unfinished work can start again on another one while it "
+    'still runs. Give work that must not run twice `restart: "no"`'
 )
 
 
@@ -91,11 +95,21 @@ def _runs(state: State, key: ServiceKey) -> bool:
 def notes_on_repeated_work(state: State, app: AppKey, spec: AppSpec) -> tuple[str, ...]:
     """What the loss of a node means for new services that may be one-time tasks or workers."""
     services = spec.services
-    new = (one for one in services if ServiceKey(*app, one.name) not in state.services)
-    work = (one for one in new if not one.is_global and looks_like_work(services, one))
+    added = (one for one in services if ServiceKey(*app, one.name) not in state.services)
+    new = [one for one in added if not one.is_global]
+    work = (one for one in new if looks_like_work(services, one))
     unknown = [one for one in work if not _is_known_work(services, one)]
     is_upgraded = state.rules >= ABANDONS_RULES
     once = [one.name for one in unknown if is_upgraded and not is_tied(services, one)]
     again = [one.name for one in unknown if one.name not in once]
-    notes = ((once, _ENDS_WITH_NODE), (again, _STARTS_AGAIN))
+    needed = awaited(services, Condition.COMPLETED)
+    known = (one for one in new if one.is_job or one.name in needed)
+    beside = [one.name for one in known if is_upgraded and _is_repeated_elsewhere(one)]
+    notes = ((once, _ENDS_WITH_NODE), (again, _STARTS_AGAIN), (beside, _RUNS_BESIDE))
     return tuple(f"{listed(names)}: {note}" for names, note in notes if names)
+
+
+def _is_repeated_elsewhere(spec: ServiceSpec) -> bool:
+    """Work with a named volume waits for its node."""
+    is_retried = spec.restart.condition is RestartCondition.ON_FAILURE
+    return is_retried and not (spec.restart.ends_if_lost or spec.task.local_volumes)

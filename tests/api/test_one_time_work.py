@@ -31,6 +31,7 @@ from tests.factories import (
     with_files,
 )
 from tests.reconcilers.settling import Toy
+from tests.reconcilers.test_lost_work import ON_FAILURE, UNNAMED
 from tests.reconcilers.test_one_time import ONCE
 from tests.serving import Agent, Serving, serve, until
 
@@ -139,6 +140,10 @@ AGAIN = (
     'work: despite `restart: "no"`, a task starts again if its node is lost while it runs. '
     "Add `deploy.mode: replicated-job` to work that must not run twice"
 )
+BESIDE = (
+    "work: if a node is silent for 15 s, its unfinished work can start again on another one while "
+    'it still runs. Give work that must not run twice `restart: "no"`'
+)
 
 
 @pytest.mark.parametrize(
@@ -149,6 +154,10 @@ AGAIN = (
         ((TASK, WAITING), []),
         ((replace(JOB, restart=ONCE),), []),
         ((SERVER,), []),
+        ((replace(JOB, restart=ON_FAILURE),), [BESIDE]),
+        ((replace(TASK, restart=ON_FAILURE), WAITING), [BESIDE]),
+        ((replace(TASK, restart=UNNAMED), WAITING), []),
+        ((replace(TASK, restart=ON_FAILURE),), []),
     ],
 )
 def test_the_first_apply_says_whether_a_lost_task_would_run_again(
