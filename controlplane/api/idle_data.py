@@ -50,7 +50,13 @@ def with_former_data(state: State, node: Node) -> list[AppKey]:
     a service, a volume or the folder of a database. `apply` and `undo` can use it again."""
     if not _may_leave(node):
         return []
-    found = {AppKey(one.environment, one.app): None for one in node.unused_folders}
+    named = {  # by `with_idle_data`
+        (key.owner.owner, path)
+        for key, path in _left_by_databases(state, node)
+        if key.number > state.services[key.owner].spec.replicas
+    }
+    unused = ((AppKey(one.environment, one.app), one.path) for one in node.unused_folders)
+    found = {app: None for app, path in unused if (app, path) not in named}
     for record in node.left:
         word, _, folder = record.partition(" ")
         if word.startswith("name:"):
@@ -99,11 +105,17 @@ def _is_idle(look: Look, service: Service, key: ReplicaKey) -> bool:
 
 
 def _of_removed_replicas(look: Look, node: Node) -> Iterator[ServiceKey]:
-    for key, path in folders_on(node):
-        service = look.state.services.get(key.owner)
-        is_database = service is not None and path in database_folders(service.spec.task)
-        if service is not None and is_database and _is_idle(look, service, key):
+    for key, _ in _left_by_databases(look.state, node):
+        if _is_idle(look, look.state.services[key.owner], key):
             yield key.owner
+
+
+def _left_by_databases(state: State, node: Node) -> Iterator[tuple[ReplicaKey, str]]:
+    """The folders of removed replicas that their service still has for its database."""
+    for key, path in folders_on(node):
+        service = state.services.get(key.owner)
+        if service is not None and path in database_folders(service.spec.task):
+            yield key, path
 
 
 def _of_missing_replicas(state: State, node: Node) -> Iterator[ServiceKey]:

@@ -21,6 +21,7 @@ from controlplane.state import (
     room,
     scaling,
     tasks,
+    unused_folders,
     written_volumes,
 )
 from controlplane.state.commands import (
@@ -199,6 +200,8 @@ def delete(state: State, stamp: Stamp, command: DeleteApp) -> Answer:
     names = state.services_of_app.get(app.key, ())
     services = [state.services[ServiceKey(*app.key, name)] for name in names]
     own_copies.note(state, services)
+    for service in services:
+        unused_folders.note_deleted(state, state.replicas_in(service.key))
     left_folders.remember(state, app.key, services)
     idle = tasks.idle_among(state, services)
     told = sum(releases.drop(state, stamp, one, "the app was deleted", idle) for one in services)

@@ -13,6 +13,7 @@ from controlplane.state import (
     lone_databases,
     own_copies,
     taken_over,
+    unused_folders,
 )
 from controlplane.state.commands import (
     TASKS_PER_COMMAND_MAX,
@@ -322,7 +323,9 @@ def reap(state: State, command: ReapReplicas) -> Answer:
     known = (key for key in dict.fromkeys(command.replicas) if key in state.replicas)
     unwanted = (key for key in known if not _is_wanted(state, key))
     gone = [key for key in unwanted if all(task.ended for task in state.tasks_in(key))]
-    left_folders.remember_removed(state, [state.replicas[key] for key in gone])
+    deleted = [state.replicas[key] for key in gone]
+    unused_folders.note_deleted(state, deleted)
+    left_folders.remember_removed(state, deleted)
     lone_databases.remember_peers(state, gone)
     for key in gone:
         for task in state.tasks_in(key):

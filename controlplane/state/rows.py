@@ -192,7 +192,7 @@ class Node:
     used: tuple[Use, ...] = ()
     """Data that replicas last used here (controlplane.state.last_uses). Since rules 3."""
     unused_folders: tuple[UnusedFolder, ...] = ()
-    """Files of databases that releases have left here; the oldest are dropped first. Since rules
+    """Files of databases that replicas have left here; the oldest are dropped first. Since rules
     3."""
     blocks: tuple[str, ...] = ()
     """The address blocks of its containers: `10.216.0.0/26`."""

@@ -1,4 +1,4 @@
-"""Records the bound folders of databases that a release has left without a service.
+"""Records the bound folders of databases that a release, scaling or `down` has left unused.
 
 The records only serve warnings: nobody must take such a node for empty. They lead no task anywhere.
 """
@@ -10,7 +10,7 @@ from dataclasses import replace
 from controlplane.state import bound_paths, indexes
 from controlplane.state.record_limits import LEFT_MAX
 from controlplane.state.records import UnusedFolder
-from controlplane.state.tables import Service, State, Task
+from controlplane.state.tables import Replica, Service, State, Task
 from orb.data_folders import database_folders
 from orb.ids import AppKey, NodeName, ServiceKey
 
@@ -20,6 +20,16 @@ def note_removed(state: State, service: Service) -> None:
     others = state.services_of_app[service.key.owner].keys() - {service.key.service}
     if had := _copies(state, service):
         _add(state, service.key.owner, had - _copies_of(state, service.key.owner, others))
+
+
+def note_deleted(state: State, replicas: Iterable[Replica]) -> None:
+    """Record the folders of replicas that scaling or `down` deletes. The records that lead them
+    back are dropped as soon as another service may have gone on with the data."""
+    for replica in replicas:
+        service = state.services[replica.key.owner]
+        if replica.local_paths and not service.spec.is_global:
+            paths = database_folders(service.spec.task)
+            _add(state, service.key.owner, _of_replicas(state, [replica], paths))
 
 
 def note_changed(state: State, app: AppKey, before: Iterable[Service]) -> None:
@@ -46,11 +56,14 @@ def _copies_of(state: State, app: AppKey, names: Iterable[str]) -> set[tuple[Nod
 
 def _copies(state: State, service: Service) -> set[tuple[NodeName, str]]:
     """The database folders of its replicas, each with its node. Only rules 3 know them."""
-    return {*_of_replicas(state, service.key, database_folders(service.spec.task))}
+    paths = database_folders(service.spec.task)
+    return {*_of_replicas(state, state.replicas_in(service.key), paths)} if paths else set()
 
 
-def _of_replicas(state: State, key: ServiceKey, paths: set[str]) -> Iterator[tuple[NodeName, str]]:
-    for replica in state.replicas_in(key) if paths else ():
+def _of_replicas(
+    state: State, replicas: Iterable[Replica], paths: set[str]
+) -> Iterator[tuple[NodeName, str]]:
+    for replica in replicas:
         node = replica.returns_to or bound_paths.node_with_copies(state, replica)
         if node is not None and node in state.nodes:
             yield from ((node, path) for path in paths.intersection(replica.local_paths))

@@ -130,3 +130,25 @@ def test_not_one_whose_database_has_never_stopped() -> None:
     toy.apply_app(db())
     toy.apply_app(db(FILES))
     assert named_by_drains(toy) == {}
+
+
+@pytest.mark.parametrize("between", [replace(STORE, replicas=0), replace(db(), name="web")])
+@pytest.mark.parametrize("is_deleted", [False, True])
+def test_the_folder_of_a_database_that_its_app_came_back_without(
+    between: ServiceSpec, *, is_deleted: bool
+) -> None:
+    toy = after(db(FILES))
+    down(toy)
+    toy.apply_app(between)
+    toy.run(60, step_ms=2_000)
+    down(toy) if is_deleted else toy.apply_app(OFF)
+    assert named_by_drains(toy) == {"n1": ("shop (deleted)",) if is_deleted else FORMER}
+
+
+def test_that_of_a_removed_replica_whose_service_was_added_again() -> None:
+    toy = after(db(FILES, replicas=2), db(FILES), nodes=2)
+    for spec in (replace(db(), name="web"), on("n1", db(FILES))):
+        toy.run(900, step_ms=30_000)
+        toy.apply_app(spec)
+    toy.run(60, step_ms=2_000)
+    assert named_by_drains(toy) == {"n2": FORMER}
