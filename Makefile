@@ -12,7 +12,7 @@ CHECKED := tests/test_tidy.py tests/test_names.py tests/test_stubs.py tests/test
 unexport PYTHONDONTWRITEBYTECODE   # tests start hundreds of processes: compile the source once
 
 .DEFAULT_GOAL := help
-.PHONY: help install dev dev-stop test check unit integration soak format proto fuzz sim sim-mixed sim-upgrade sim-dead-agents sim-raft bench images bookshop week databases lab lab-down clean
+.PHONY: help install dev dev-stop test check unit integration soak format proto fuzz sim sim-mixed sim-upgrade sim-dead-agents sim-renames sim-raft bench images bookshop week databases lab lab-down clean
 
 help: ## Show this list
 	@awk 'BEGIN {FS = ":.*## "} /^[a-z-]+:.*## / {printf "  %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -118,6 +118,9 @@ sim-upgrade: $(VENV)/.tools ## The same, begun while some servers are of the fir
 
 sim-dead-agents: $(VENV)/.tools ## Worlds in which a database runs on without its agent: make sim-dead-agents WORLDS=200 SEED=1
 	@$(BIN)/python -m tests.simulation --seed $(SEED) --mixed $(WORLDS) --dead-agents
+
+sim-renames: $(VENV)/.tools ## Worlds in which users also rename nodes: make sim-renames WORLDS=200 SEED=1
+	@$(BIN)/python -m tests.simulation --seed $(SEED) --mixed $(WORLDS) --renames
 
 sim-raft: $(VENV)/.tools ## Simulated runs of agreement: make sim-raft RUNS=10000 SEED=1 (an hour)
 	@$(BIN)/python -m tests.raft.simulate --runs $(RUNS) --seed $(SEED) --keep .sim-raft-$(SEED).json

@@ -4,6 +4,7 @@ any violation.
 `--mixed 200` runs that many simulations that combine random features, starting with this seed.
 With `--upgrade`, they begin while some servers are of the first release.
 With `--dead-agents`, the agent of a database dies while its containers run on.
+With `--renames`, users also rename nodes.
 """
 
 import argparse
@@ -14,6 +15,7 @@ from typing import Final
 from tests.simulation.dead_agents import simulate_dead_agents
 from tests.simulation.life import Outcome, simulate
 from tests.simulation.mixed import simulate_mixed
+from tests.simulation.renamed_nodes import simulate_renames
 from tests.simulation.upgrades import simulate_upgrade
 
 SECONDS: Final = 60
@@ -31,11 +33,13 @@ def main() -> int:
     parser.add_argument("--mixed", type=int, default=0, metavar="WORLDS")
     parser.add_argument("--upgrade", action="store_true", help="of the servers, in mixed worlds")
     parser.add_argument("--dead-agents", action="store_true", help="of databases, in mixed worlds")
+    parser.add_argument("--renames", action="store_true", help="of nodes, in mixed worlds")
     given = parser.parse_args()
     if given.mixed:
         seeds = range(given.seed, given.seed + given.mixed)
         life = simulate_upgrade if given.upgrade else simulate_mixed
         life = simulate_dead_agents if given.dead_agents else life
+        life = simulate_renames if given.renames else life
         return _mixed(life, seeds, given.nodes, given.seconds or MIXED_SECONDS)
     outcome = simulate(given.seed, given.nodes or NODES, given.seconds or SECONDS)
     sys.stdout.write(report(outcome))
@@ -64,6 +68,7 @@ def report(outcome: Outcome) -> str:
     run += " --mixed 1" if outcome.is_mixed else ""
     run += " --upgrade" if outcome.is_upgraded else ""
     run += " --dead-agents" if outcome.has_dead_agents else ""
+    run += " --renames" if outcome.has_renames else ""
     facts = f"{outcome.entries} entries, {outcome.tasks} tasks, trace {outcome.trace_hash}"
     if not outcome.wrong:
         return f"{run}: good; {facts}\n"

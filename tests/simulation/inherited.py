@@ -50,6 +50,14 @@ class Inherited:
                         elif task.replica.number == 1:
                             self._of_globals.pop(volume, None)
 
+    def rename(self, old: NodeName, new: NodeName) -> None:
+        """Follow a node to its new name."""
+        for used in self._used.values():
+            if old in used:
+                used[new] = used.pop(old)
+        for volume, nodes in self._of_globals.items():
+            self._of_globals[volume] = {new if node == old else node for node in nodes}
+
     def _is_beside_a_copy(self, state: State, task: Task, volume: str) -> bool:
         """Whether the task stays with the data of another volume, and shares this one there with a
         replica that has its own copy on that node, though that does not run yet."""

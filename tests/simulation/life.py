@@ -55,6 +55,8 @@ class Outcome:
     """Whether it began with the first rules (tests.simulation.upgrades)."""
     has_dead_agents: bool = False
     """Whether databases ran without their agents (tests.simulation.dead_agents)."""
+    has_renames: bool = False
+    """Whether users renamed nodes (tests.simulation.renamed_nodes)."""
 
 
 def simulate_calm(

@@ -107,12 +107,14 @@ def mixed_world(seed: int, nodes: int) -> tuple[World, Combining, MachineFaults]
 
 def watch_promises(world: World, users: DataUsers) -> None:
     """From now on, check the promises about work, data and secrets in every state."""
+    finished, inherited = Finished(), Inherited()
+    world.on_rename += [finished.rename, users.rename, inherited.rename]
     world.watchers += [
-        Finished().after,
+        finished.after,
         LostWork().after,
         MadeAgain(world.clockwork).after,
         users.after,
-        Inherited().after,
+        inherited.after,
     ]
     world.watchers.append(secrets_are_current)
 

@@ -64,6 +64,13 @@ class Finished:
             elif task.ended:  # it counts for nothing in later releases either
                 self._seen[task.id] = None
 
+    def rename(self, old: NodeName, new: NodeName) -> None:
+        """Follow a node to its new name."""
+        self._by = {
+            ((key, new if node == old else node), revision): task
+            for ((key, node), revision), task in self._by.items()
+        }
+
     def _look_at(self, state: State, service: Service, task: Task) -> None:
         worker = _worker(state, service, task)
         by = self._by.get((worker, task.revision))
@@ -177,6 +184,12 @@ class DataUsers:
         for task in state.tasks.values():
             if task.state is TaskState.RUNNING and task.node is not None:
                 self._stay(state, task, task.node)
+
+    def rename(self, old: NodeName, new: NodeName) -> None:
+        """Follow a node to its new name."""
+        for used in self._homes.values():
+            if old in used:
+                used[new] = used.pop(old)
 
     def declare(self, state: State) -> None:
         """Note the services that share volumes on purpose. The first rules allow that to any."""

@@ -43,11 +43,11 @@ class Requests:
         """Whether there are no faults, so that no request at all may be lost."""
         self.every_ms = EVERY_MS
         self._agents, self._proxies, self._clockwork, self._rng = agents, proxies, clockwork, rng
-        self._nodes: Sequence[NodeName] = list(proxies)
+        self._entries: Sequence[Proxy] = list(proxies.values())
 
     def begin(self) -> None:
         """Send requests forever."""
-        if self._nodes:
+        if self._entries:
             self._clockwork.after(self._rng.randint(*self.every_ms), self._next)
 
     def released(self, task: Task, handover: Handover, asked_at: int) -> None:
@@ -69,7 +69,7 @@ class Requests:
         self._clockwork.after(self._rng.randint(*self.every_ms), self._next)
 
     def _send(self) -> None:
-        proxy = self._proxies[self._rng.choice(self._nodes)]
+        proxy = self._rng.choice(self._entries)
         routes = [route for route in proxy.table.values() if route.targets]
         if not proxy.is_up or not routes:
             return
@@ -89,8 +89,8 @@ class Requests:
             raise Violated(f"the proxy of {proxy.agent.name} found nobody who serves {name}")
 
     def _container(self, target: Target) -> Container | None:
-        agent = self._agents[target.node]
-        return agent.containers.get(target.task) if agent.up else None
+        agent = self._agents.get(target.node)  # it may have been renamed
+        return agent.containers.get(target.task) if agent and agent.up else None
 
     def _fly(self, proxy: Proxy, target: Target, container: Container) -> None:
         span = LONG_MS if self._rng.random() < LONG_SHARE else SHORT_MS

@@ -12,6 +12,7 @@ from tests.simulation.__main__ import report
 from tests.simulation.dead_agents import simulate_dead_agents
 from tests.simulation.life import Outcome, simulate, simulate_calm
 from tests.simulation.mixed import simulate_mixed
+from tests.simulation.renamed_nodes import simulate_renames
 from tests.simulation.upgrades import simulate_upgrade
 from tests.soak import blocks
 
@@ -24,6 +25,7 @@ LIVES: dict[str, Callable[[int, int, int], Outcome]] = {
     "mixed": simulate_mixed,
     "upgrade": simulate_upgrade,
     "dead-agents": simulate_dead_agents,
+    "renames": simulate_renames,
 }
 SEEDS_PER_BLOCK = 5
 KEPT_TESTED = 2

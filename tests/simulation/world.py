@@ -45,6 +45,8 @@ class World:
         self.agents: dict[NodeName, Agent] = {}
         self.watchers: list[Callable[[State], None]] = []
         """Further checks of every state besides *safety*."""
+        self.on_rename: list[Callable[[NodeName, NodeName], None]] = []
+        """They tell the checks that remember nodes of the old and the new name of one."""
         self.safety = Safety(self.agents, every=1 + nodes // 20)
         self.proxies: dict[NodeName, Proxy] = {}
         self.control = Control(
