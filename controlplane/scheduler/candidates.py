@@ -1,7 +1,9 @@
 """The nodes as a struct of arrays, with a row for each node by name, updated from the state."""
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
+from copy import copy
 from dataclasses import dataclass
+from functools import cached_property
 from itertools import compress, count
 from operator import is_not
 from typing import Final
@@ -46,7 +48,7 @@ class Groups:
     """The name of each group, such as `zone a`."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Factors:
     """Factors that make amounts of different resources comparable.
 
@@ -55,8 +57,11 @@ class Factors:
 
     table: Floats
     """The factors by measure (remaining amount, emptiness), resource and row."""
-    of_row: list[tuple[list[float], list[float]]]
-    """The same as lists, for fast access to one row."""
+
+    @cached_property
+    def of_row(self) -> list[tuple[list[float], list[float]]]:
+        """The same as lists, for fast access to one row."""
+        return [(left, empty) for left, empty in self.table.transpose(2, 0, 1).tolist()]
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,7 +82,7 @@ class Candidates:
         self.nodes: list[Node] = []
         self.resources: tuple[str, ...] = (CPU, MEMORY)
         """The resources in the rows of the tables: these two, then the kinds of devices by name."""
-        self._held: list[Resources | None] = []
+        self.held: list[Resources | None] = []
         self._masks: dict[tuple[str, ...], Mask] = {}
         self._groups: dict[tuple[str, ...], tuple[Groups, ...]] = {}
         self._values: dict[str, tuple[list[str], Ints]] = {}
@@ -103,30 +108,47 @@ class Candidates:
         if any(_new_kinds(nodes[row], self.resources) for row in moved):
             self._rebuild(state)
             return
-        refilled = compress(count(), map(is_not, held, self._held))
+        refilled = compress(count(), map(is_not, held, self.held))
         if any(_asks_differ(nodes[row], self.nodes[row]) for row in moved):
             self._forget()
-        self.nodes, self._held = nodes, held
+        self.nodes, self.held = nodes, held
         for row in moved:
             self._set_node(row)
         for row in dict.fromkeys([*moved, *refilled]):
             self._set_free(row)
 
     def _rebuild(self, state: State) -> None:
+        before = copy(self)
         self.names = sorted(state.nodes)
         assert len(self.names) <= ROWS_MAX, "keys must differ"  # noqa: S101 - a named bound
         self.row_of = {name: row for row, name in enumerate(self.names)}
         self.nodes = [state.nodes[name] for name in self.names]
-        self._held = list(map(state.reserved.get, self.names))
+        self.held = list(map(state.reserved.get, self.names))
         kinds = {kind: None for node in self.nodes for kind in node.facts.capacity.devices}
         self.resources = (CPU, MEMORY, *sorted(kinds))
         self._needs.clear()
         self._factors = None
         self._forget()
         self._resize(len(self.names))
+        copied = self._copy_rows(before) if before.resources == self.resources else ()
         for row in range(len(self.names)):
-            self._set_node(row)
-            self._set_free(row)
+            if row not in copied:
+                self._set_node(row)
+                self._set_free(row)
+
+    def _copy_rows(self, before: "Candidates") -> Collection[int]:
+        """Copy the unchanged rows and return them: thousands of nodes may join one by one."""
+        same = {
+            row: old
+            for row, old in enumerate(map(before.row_of.get, self.names))
+            if old is not None
+            and before.nodes[old] is self.nodes[row]
+            and before.held[old] is self.held[row]
+        }
+        rows, olds = np.fromiter(same, np.int64), np.fromiter(same.values(), np.int64)
+        self.open[rows] = before.open[olds]
+        self.capacity[:, rows], self.free[:, rows] = before.capacity[:, olds], before.free[:, olds]
+        return same
 
     def _forget(self) -> None:
         self._masks.clear()
@@ -143,8 +165,7 @@ class Candidates:
             sorts = np.maximum((self.capacity > 0).sum(axis=0), 1)
             shares = (EMPTINESS_UNIT - 1) / sorts / np.maximum(self.capacity, 1)
             table: Floats = np.stack([np.broadcast_to(scales[:, None], shares.shape), shares])
-            of_row = [(left, empty) for left, empty in table.transpose(2, 0, 1).tolist()]
-            self._factors = Factors(table, of_row)
+            self._factors = Factors(table)
         return self._factors
 
     def needs(self, demand: Demand) -> Needs:
@@ -179,7 +200,7 @@ class Candidates:
 
     def _set_free(self, row: int) -> None:
         capacity = _amounts(self.nodes[row].facts.capacity, self.resources)
-        held = _amounts(self._held[row] or _NOTHING, self.resources)
+        held = _amounts(self.held[row] or _NOTHING, self.resources)
         left = (has - taken for has, taken in zip(capacity, held, strict=True))
         self.free[:, row] = [max(-AMOUNT_MAX, min(amount, AMOUNT_MAX)) for amount in left]
 

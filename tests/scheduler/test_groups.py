@@ -1,8 +1,10 @@
 """A group placed in one pass goes where its tasks would go one by one, and to the best nodes."""
 
 import random
+from dataclasses import replace
 
 import numpy as np
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -14,7 +16,9 @@ from controlplane.scheduler.filters import admitted
 from controlplane.scheduler.placement_request import Demands, PlacementRequest
 from controlplane.scheduler.room import Room
 from controlplane.scheduler.scores import best
+from controlplane.state import indexes
 from controlplane.state.tables import Node, State
+from orb.lifecycle import NodeStatus
 from orb.resources import Resources
 from orb.spec import Placement, Port, PublishMode
 from tests.factories import (
@@ -214,3 +218,21 @@ def test_the_best_node_is_the_one_found_by_hand(seed: int) -> None:
     assert [room.candidates.names[row] for row in rows] == [
         name for name in [chosen_by_hand(state)] if name
     ]
+
+
+@pytest.mark.parametrize("devices", [{}, {"gpu": 1}])
+def test_nodes_that_come_and_go_leave_the_same_rows_as_a_new_start(devices) -> None:
+    def rows(candidates):
+        candidates.refresh(state)
+        return [one.tolist() for one in (candidates.open, candidates.capacity, candidates.free)]
+
+    nodes = [a_node(f"n{number}", cpus=number) for number in range(1, 7)]
+    web = a_service(spec=a_service_spec(needs=some_resources(cpus=0.5)))
+    state, kept = a_state_with(web, *nodes[1:], a_task(1, "web/1", node="n2")), Candidates()
+    rows(kept)
+    facts = replace(nodes[0].facts, capacity=Resources(1_000, 1_000, devices))
+    indexes.put_node(state, replace(nodes[0], facts=facts))
+    indexes.put_node(state, replace(nodes[2], status=NodeStatus.DOWN))
+    indexes.put_task(state, a_task(2, "web/2", node="n4"))
+    indexes.drop_node(state, nodes[4].name)
+    assert rows(kept) == rows(Candidates())
