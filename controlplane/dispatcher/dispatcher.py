@@ -92,11 +92,12 @@ class Dispatcher:
 
     async def run(self) -> None:
         """Serve until cancelled; then end all sessions."""
+        sender = MeshSender(self.mesh, self.state, self.sessions, self._clock)
         loops = {
             "watch": self._watch,
             "sweep": self._sweep,
             "lags": self._ask_for_lags,
-            "mesh": MeshSender(self.mesh, self.state, self.sessions, self._clock).run,
+            "mesh": lambda: sender.run(self.traffic.turns),
             "witnesses": self.witnesses.run,
             "collector": self._collector.run,
             "images": self.images.run,

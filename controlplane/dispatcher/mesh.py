@@ -28,7 +28,7 @@ NODES_TOLD_OF_SUSPECTS_MAX: Final = 100
 size, and an overloaded leader finds many nodes suspect."""
 FIRST_RELEASE: Final = "the agent runs Orb 0.1, so proxies forward connections: upgrade it"
 
-_Messages = Sequence[bytes]
+_Messages = Iterable[bytes]
 
 
 class Mesh:
@@ -306,8 +306,8 @@ class Mesh:
         return min(self.version - told.version, len(self._state.nodes))
 
     def messages(self, node: NodeName, told: Told, way: str) -> Iterator[bytes]:
-        """The serialized messages for the agent of *node*; they count as sent. All are built before
-        the first is sent, so that they describe one moment."""
+        """The serialized messages for the agent of *node*; they count as sent. They describe this
+        moment, however late they are sent."""
         may_wait = self.is_gathering and told.checksums and way and not told.way
         if self.part_of(node) is None or may_wait:
             return self._greeting(told, way)
@@ -332,7 +332,7 @@ class Mesh:
             return ()
         found = self._descriptions.of(names, mine)
         end = pb.Mesh(remove=gone, settled=self._settled(node))
-        return [*whole, *in_messages(self._head(way, is_full=is_full), found, end)]
+        return chain(whole, in_messages(self._head(way, is_full=is_full), found, end))
 
     def _resumed(self, node: NodeName, told: Told, way: str, mine: frozenset[str]) -> _Messages:
         """The first list for an agent that knows most nodes already."""
@@ -362,8 +362,7 @@ class Mesh:
         if way in {"", told.way}:  # a node that has the network on reports without being asked
             return
         told.version, told.way = -1, way
-        if len(self._seen) < len(self._state.nodes):
-            self.catch_up()  # the ranges must include the blocks of all nodes
+        self._whole(way)  # it reads the blocks of all nodes, which the ranges must include
         mesh = pb.Mesh(way=way, ranges=self.ranges(), settled=0)
         yield pb.ServerMessage(mesh=mesh).SerializeToString()
 
@@ -372,7 +371,7 @@ class Mesh:
         if not self._made or way != self._made_for or self.version - self._made_at > CHANGES_MAX:
             self.catch_up()  # receivers drop nodes that the list lacks
             found = self._descriptions.of(dict.fromkeys(self._known), frozenset())
-            self._made = in_parts(self._head(way, is_full=True), found)
+            self._made = tuple(in_parts(self._head(way, is_full=True), found))
             self._made_at, self._made_for = self.version, way
         return self._made
 

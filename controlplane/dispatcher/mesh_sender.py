@@ -12,6 +12,7 @@ from typing import Final
 from controlplane.dispatcher.mesh import Mesh
 from controlplane.dispatcher.sessions import Sessions
 from controlplane.dispatcher.spare_time import until_spare_time
+from controlplane.dispatcher.turns import Turns
 from controlplane.state.tables import State
 from orb.clock import Clock
 from orb.ids import NodeName
@@ -29,6 +30,8 @@ MESSAGES_MAX: Final = 50
 """Messages from each of the two queues in one batch."""
 NODES_PER_MESSAGE: Final = 1_000
 """So many changed nodes cost about as much as one more message with its acknowledgement."""
+NODES_PER_MESSAGE_IN_JOINS: Final = 100
+"""The same for a round while nodes join: long lists would delay them, and be outdated at once."""
 SMALL_NETWORK_NODES: Final = 100
 """The nodes of networks up to this size need not wait for the turn of all others."""
 UNREPORTED_MAX: Final = 100
@@ -57,15 +60,16 @@ class MeshSender:
         self._round_for: tuple[int, str, bool] | None = None
         """The version, the transport and `is_gathering` at the start of that round."""
         self._suspect_since: dict[NodeName, float] = {}
-        self._unreported = self._may_check = 0
+        self._unreported = self._may_check = self._connected = 0
         self._gathers_until = self._expects_until = 0.0
 
-    async def run(self) -> None:
-        """Send batches until cancelled."""
+    async def run(self, turns: Turns) -> None:
+        """Send batches until cancelled, and no faster than the sessions get their *turns*."""
         took = 0.0
         while True:
             await self._clock.sleep(max(EVERY_S, PAUSE_PER_BATCH * took))
             await until_spare_time(self._clock, len(self._sessions), BUSY_PAUSE_S_MAX)
+            await turns.take(is_urgent=True)
             began = self._clock.monotonic()
             self.wake_batch()
             took = min(self._clock.monotonic() - began, 2 * EVERY_S)  # the machine may have stalled
@@ -85,8 +89,10 @@ class MeshSender:
         now = mesh.version, way, mesh.is_gathering
         if not self._round and self._round_for != now:
             self._round, self._round_for = dict.fromkeys(self._sessions.nodes, False), now
-        self._wake(self._urgent)
-        self._wake(self._round)
+        before, self._connected = self._connected, len(self._sessions)
+        are_joining = self._connected > before
+        self._wake(self._urgent, NODES_PER_MESSAGE)
+        self._wake(self._round, NODES_PER_MESSAGE_IN_JOINS if are_joining else NODES_PER_MESSAGE)
 
     def _settle(self) -> list[NodeName]:
         self._may_check += CHECKS_PER_BATCH
@@ -117,7 +123,7 @@ class MeshSender:
             self._expects_until = now + QUIET_S * factor
         return now < min(self._gathers_until, self._expects_until)
 
-    def _wake(self, queue: dict[NodeName, bool]) -> None:
+    def _wake(self, queue: dict[NodeName, bool], nodes_per_message: int) -> None:
         mesh, spent = self._mesh, 0
         for node in list(queue):
             if spent >= MESSAGES_MAX:
@@ -127,5 +133,5 @@ class MeshSender:
                 continue
             told = session.mesh_told
             if is_new or not (mesh.is_gathering and told.checksums):
-                spent += 1 + mesh.backlog(node, told) // NODES_PER_MESSAGE
+                spent += 1 + mesh.backlog(node, told) // nodes_per_message
                 session.give_mesh_turn()

@@ -77,8 +77,8 @@ class Agents(AgentsServicer):
             parse = GetMessageClass(rpc.input_type).FromString
             handler = _HANDLERS[rpc.client_streaming, rpc.server_streaming]
             handlers[rpc.name] = handler(getattr(self, rpc.name), parse, _serialized)
-        generic = grpc.method_handlers_generic_handler(service.full_name, handlers)
-        server.add_generic_rpc_handlers((generic,))
+        # Only a registered RPC has its own queue: images must not wait behind new sessions.
+        server.add_registered_method_handlers(service.full_name, handlers)  # type: ignore[attr-defined]  # the stubs lack it
 
     async def Session(  # noqa: N802 - gRPC's name
         self, requests: AsyncIterator[pb.AgentMessage], context: Context

@@ -1,6 +1,8 @@
 """The sessions of a large container network take turns, and all end with the same knowledge."""
 
 import asyncio
+import tracemalloc
+from contextlib import ExitStack
 from dataclasses import replace
 from ipaddress import IPv4Network
 from random import Random
@@ -11,9 +13,11 @@ import pytest
 from agent.network.mesh_plan import MeshTable
 from controlplane.dispatcher import mesh_nodes, mesh_sender
 from controlplane.dispatcher.mesh import Mesh
+from controlplane.dispatcher.mesh_messages import in_messages
 from controlplane.dispatcher.mesh_sender import MESSAGES_MAX, MeshSender
 from controlplane.dispatcher.messages import Encoder
 from controlplane.dispatcher.sessions import Session, Sessions
+from controlplane.dispatcher.turns import WRITES_MAX, Turns
 from controlplane.state import indexes
 from orb.clock import SystemClock
 from orb.lifecycle import NodeStatus
@@ -273,7 +277,7 @@ def test_the_pause_follows_a_slow_batch_but_not_a_stall(takes, pause):
     sleep = AsyncMock(side_effect=[None, asyncio.CancelledError])
     clock = Mock(monotonic=Mock(side_effect=[0.0, takes]), sleep=sleep)
     with pytest.raises(asyncio.CancelledError):
-        asyncio.run(MeshSender(fleet.mesh, fleet.state, fleet.sessions, clock).run())
+        asyncio.run(MeshSender(fleet.mesh, fleet.state, fleet.sessions, clock).run(Turns()))
     sleep.assert_awaited_with(pytest.approx(pause))
 
 
@@ -325,3 +329,38 @@ def test_the_cached_tables_are_limited(monkeypatch):
     fleet = with_global_service(100)
     fleet.until_quiet()
     assert len(fleet.mesh._descriptions._tables) == mesh_nodes.TABLES_MAX
+
+
+def test_long_lists_leave_time_for_nodes_that_join():
+    fleet = with_global_service(4 * MESSAGES_MAX)
+    fleet.mesh.concerned(0)
+    fleet.sessions.leave(fleet.sessions.get("n199"))
+    before = fleet.batch()
+    fleet.connect("n199")
+    assert (before, fleet.batch(), fleet.batch()) == (MESSAGES_MAX, 1 + 17, MESSAGES_MAX)
+
+
+async def test_no_batch_begins_while_the_sessions_cannot_write():
+    fleet, turns = Fleet(3), Turns()
+    clock = Mock(monotonic=float, sleep=AsyncMock(side_effect=[None, asyncio.CancelledError]))
+    sender = MeshSender(fleet.mesh, fleet.state, fleet.sessions, clock)
+    sender.wake_batch = Mock()
+    async with asyncio.TaskGroup() as group:
+        with ExitStack() as writes:
+            for _ in range(WRITES_MAX):
+                writes.enter_context(turns.writing(5_000))
+            group.create_task(sender.run(turns))
+            await asyncio.sleep(0)
+            meanwhile = sender.wake_batch.call_count
+    assert (meanwhile, sender.wake_batch.call_count) == (0, 1)
+
+
+def test_a_list_that_waits_is_not_copied():
+    nodes = [bytes(200)] * 5_000
+    tracemalloc.start()
+    try:
+        waiting = in_messages(pb.Mesh(), nodes, pb.Mesh())
+        held, _ = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert held < sum(map(len, waiting)) / 10
