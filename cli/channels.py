@@ -190,6 +190,8 @@ class Channels:
             )
         except Unknown:
             raise _too_slow(seconds) from None
+        if channel not in self._open.values():  # another request has given it up meanwhile
+            return await self.converse(method, answer)
         begin = channel.stream_stream(SERVICE + method, _serialize, answer.FromString)
         stream: grpc.aio.StreamStreamCall[Message, M] = begin(None)
         self._conversations[stream] = channel

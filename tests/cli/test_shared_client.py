@@ -1,7 +1,8 @@
 """Requests that use one client at the same time."""
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
 from unittest.mock import AsyncMock, Mock
 
 import grpc
@@ -75,3 +76,22 @@ async def test_a_timeout_closes_the_connection_only_after_the_other_requests(
         assert (channel.close.await_count, channels._open) == (closes, {})
         answer.set_result(pb.GetReply())
     assert (await slow, channel.close.await_count) == (pb.GetReply(), 1)
+
+
+async def test_a_command_does_not_start_on_a_connection_that_is_about_to_close(
+    channels: Channels, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    using = channels._users.using
+
+    @asynccontextmanager
+    async def while_another_times_out(channel: grpc.aio.Channel) -> AsyncIterator[None]:
+        monkeypatch.setattr(channels._users, "using", using)
+        async with using(channel):
+            await channels._forget(channel, is_slow=True)
+            yield
+
+    monkeypatch.setattr(channels._users, "using", while_another_times_out)
+    stream = await channels.converse("Exec", pb.ExecOutput)
+    await stream.write(pb.ExecInput())
+    assert await stream.code() is grpc.StatusCode.OK
+    await channels.close()
