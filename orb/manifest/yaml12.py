@@ -89,6 +89,7 @@ def layout(text: str) -> tuple[dict[int, int], set[tuple[int, int]]]:
     with suppress(yaml.YAMLError):  # only the slow parser reads it; the result is checked anyway
         for token in yaml.scan(text, Loader=_QUICK):
             start, end = token.start_mark, token.end_mark
+            assert start and end, "scanned tokens have marks"  # noqa: S101, PT018 - for the types
             depth += isinstance(token, yaml.FlowMappingStartToken)
             depth -= isinstance(token, yaml.FlowMappingEndToken)
             if depth:
