@@ -16,7 +16,7 @@ from cli.contexts import Context, all_contexts, resolve
 from cli.formatting import parse_duration
 from cli.queries import Declined
 from cli.screen import note
-from cli.suggestions import OPTIONS, imply_environment, named_context
+from cli.suggestions import OPTIONS, imply_environment, in_scope, named_context
 from orb.config_kinds import NAME
 from orb.errors import InvalidInput, OrbError, Unavailable
 from orb.spec import DEFAULT_ENVIRONMENT
@@ -239,7 +239,8 @@ def confirm(consequence: str, *, yes: bool) -> None:
         return
     if not sys.stdin.isatty():
         raise Declined(consequence, remedy="not a terminal: pass -y to confirm")
-    if not click.confirm(f"{_which_cluster()}{consequence} Continue?", default=False, err=True):
+    question = f"{_which_cluster()}{in_scope(consequence)} Continue?"
+    if not click.confirm(question, default=False, err=True):
         raise Declined("nothing was changed")
 
 

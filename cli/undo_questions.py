@@ -68,7 +68,8 @@ async def _skipped_secret(
     app = current.environment, current.app
     parts = (one.partition(" ") for one in sorted(changed_parts(current)))
     found = [name for kind, _, name in parts if kind == "secret" and name]
-    if found and not current.restores:
+    is_affected = not services or not changed_parts(current).isdisjoint(services)
+    if found and is_affected and not current.restores:
         with suppress(OrbError, TimeoutError):
             async with asyncio.timeout(COMPARE_WITHIN_S):
                 asked = await client.plan_undo(*app, None, services=services)
@@ -121,10 +122,13 @@ def ask_or_warn(target: Target, number: int | None, *, yes: bool, with_secrets: 
     """Say what the undo may do unexpectedly; ask if it names no release. Raises Declined."""
     if stops := _stop_of_spared(target, number):
         _say(stops, asks=number is None and not yes)
-    elif target.secret and not with_secrets:
+    elif target.current and target.secret and not with_secrets:
+        # Without the number, it would also revert a release that the secret has interrupted.
+        words = (target.app, *target.services, str(target.current.number - 1))
+        how = f"orbctl undo {' '.join(words)} --with-secrets"
         said = (
             f"The last release of {target.app} only changed the secret {target.secret}; "
-            "`--with-secrets` would revert that. This keeps the new secret and reverts the change "
+            f"`{how}` would revert that. This keeps the new secret and reverts the change "
             "before it."
         )
         _say(said, asks=not yes and sys.stdin.isatty())

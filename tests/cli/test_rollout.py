@@ -449,3 +449,24 @@ def test_an_undo_says_that_it_skips_a_changed_secret(
     result = orbctl("undo", "shop", *flags, "-d", given=Terminal(b"n\n") if has_terminal else None)
     is_told = "The last release of shop only changed the secret key" in result.stderr
     assert (result.exit_code, is_told, len(undone(cluster))) == expected
+
+
+@pytest.mark.parametrize("names", ["shop", "shop web", "shop db"])
+def test_an_undo_names_the_release_with_the_old_secret_to_its_users(orbctl, cluster, names) -> None:
+    cluster.services = [a_service_view(), replace(a_service_view(), name="db")]
+    cluster.releases = [a_release_view(4, parts=("secret key", "web"))]
+    cluster.plans_of_undo = {0: replace(cluster.plan, changed=True)}
+    result = orbctl("undo", *names.split(), "-d")
+    assert result.exit_code == 0
+    if names == "shop db":
+        assert "secret" not in result.stderr
+    else:
+        assert f"`orbctl undo {names} 3 --with-secrets`" in result.stderr
+
+
+def test_a_command_in_a_question_has_the_environment(orbctl, cluster) -> None:
+    cluster.services = [replace(a_service_view(), environment="prod")]
+    cluster.releases = [replace(a_release_view(4, parts=("secret key",)), environment="prod")]
+    cluster.plans_of_undo = {0: replace(cluster.plan, changed=True)}
+    result = orbctl("-e", "prod", "undo", "shop", given=Terminal(b"n\n"))
+    assert "`orbctl -e prod undo shop 3 --with-secrets`" in result.stderr
