@@ -144,6 +144,8 @@ class PeerTransport:
             is_impostor = self._is_impostor(name, said, self._hellos_of(name, said).values())
             is_member = said.identity == self._members[name].identity
             is_overwritten = is_member and self._has_other_folder(name)
+            if self.greetings.awaits(name):  # only the address tells which greeting is its own
+                is_overwritten = said.address == self._known[name] != self.greetings.address(name)
             if is_overwritten or is_impostor != (connection in self._impostors):
                 connection.close()
 

@@ -341,3 +341,20 @@ def test_a_name_of_loopback_is_known() -> None:
     assert not is_loopback("10.0.0.1")
     assert not is_loopback("db..example"), "a name that nobody can have"
     assert not is_loopback("0.0.0.0")  # noqa: S104 - no one listens
+
+
+async def test_an_awaited_server_greets_again_if_another_of_its_name_greeted_last(
+    contexts: Contexts,
+) -> None:
+    """It would get no messages if the program of the other one is too old."""
+    here, added, former = map(at, free_ports(3))
+    agreed = {"s1": MemberRecord(here, votes=True), "s2": MemberRecord(added, votes=False)}
+    leader = Place("s1", S1, here, contexts["s1"], agreed)
+    greetings = leader.transport.greetings
+    async with running(leader, Place("s2", NEW, added, contexts["s2"], agreed)):
+        await until(lambda: greetings.identity("s2") == NEW)
+        async with running(Place("s2", OLD, former, contexts["s2"], agreed)):
+            await until(lambda: greetings.identity("s2") == OLD)
+            greetings.awaits = lambda _peer: True
+            leader.transport.set_peers(agreed)
+            await until(lambda: greetings.identity("s2") == NEW)
