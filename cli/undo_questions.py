@@ -68,10 +68,15 @@ async def _skipped_secret(
     app = current.environment, current.app
     parts = (one.partition(" ") for one in sorted(changed_parts(current)))
     found = [name for kind, _, name in parts if kind == "secret" and name]
-    is_affected = not services or not changed_parts(current).isdisjoint(services)
-    if found and is_affected and not current.restores:
+    if found and not current.restores:
         with suppress(OrbError, TimeoutError):
             async with asyncio.timeout(COMPARE_WITHIN_S):
+                if services and changed_parts(current).isdisjoint(services):
+                    restored = await client.plan_undo(
+                        *app, current.number - 1, with_secrets=True, services=services
+                    )
+                    if not restored.changed:  # it is not the certificate of their hosts either
+                        return ""
                 asked = await client.plan_undo(*app, None, services=services)
                 one_back = await client.plan_undo(*app, current.number - 1)
                 return found[0] if asked.changed and not one_back.changed else ""

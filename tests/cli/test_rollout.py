@@ -470,3 +470,15 @@ def test_a_command_in_a_question_has_the_environment(orbctl, cluster) -> None:
     cluster.plans_of_undo = {0: replace(cluster.plan, changed=True)}
     result = orbctl("-e", "prod", "undo", "shop", given=Terminal(b"n\n"))
     assert "`orbctl -e prod undo shop 3 --with-secrets`" in result.stderr
+
+
+def test_an_undo_of_a_service_says_that_it_skips_a_certificate(
+    orbctl, cluster, monkeypatch
+) -> None:
+    async def plan_undo(_client, _environment, _app, release, *, with_secrets=False, services=()):
+        return replace(cluster.plan, changed=bool(services) and (with_secrets or not release))
+
+    monkeypatch.setattr("cli.client.Client.plan_undo", plan_undo)
+    cluster.services = [a_service_view()]
+    cluster.releases = [a_release_view(4, parts=("secret cert",))]
+    assert "`orbctl undo shop web 3 --with-secrets`" in orbctl("undo", "shop", "web", "-d").stderr
