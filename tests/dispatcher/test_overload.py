@@ -52,7 +52,7 @@ def test_routes_and_container_network_wait_for_spare_time(monkeypatch):
     routes = traffic.Traffic(a_scene(), clock, SlowSessions(1_000, 0), lambda _: None)
     routes.state_changed()
     sender = mesh_sender.MeshSender(fleet.mesh, fleet.state, fleet.sessions, clock)
-    for loop in (routes._follow, sender.run):
+    for loop in (routes._follow, lambda: sender.run(routes.turns)):
         with pytest.raises(asyncio.CancelledError):
             run(loop())
     assert [call.args[1:] for call in wait.await_args_list] == [(1_000, pytest.approx(2.7)), (3, 1)]
