@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
-from controlplane.state import colocation, indexes, left_data, own_copies
+from controlplane.state import colocation, indexes, left_data, own_copies, removed_nodes
 from controlplane.state.former_folders import (
     UNNAMED_VOLUMES_STAY_RULES,
     contents_of,
@@ -57,6 +57,7 @@ def home_of(state: State, task: Task) -> NodeName | None:
     if has_other_data(state, service, task):
         spec, number = state.spec_of(task), task.replica.number
         found = node_with_volumes(state, service.key, number, spec)
+        found = found or removed_nodes.awaited_by(state, task)
         has_unnamed = state.rules >= BOTH_KINDS_RULES and unnamed_in(service, spec, state.rules)
         return home if found is None and has_unnamed and home in state.nodes else found
     if (there := _where_it_was(state, service, task)) is not None:

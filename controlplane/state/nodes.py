@@ -3,7 +3,7 @@
 from dataclasses import replace
 from typing import Final
 
-from controlplane.state import events, forgotten, indexes, tasks
+from controlplane.state import events, forgotten, indexes, removed_nodes, tasks
 from controlplane.state.commands import (
     Answer,
     Applied,
@@ -84,7 +84,7 @@ def _join(state: State, stamp: Stamp, command: RegisterNode) -> Answer:
         joined_at=stamp.now,
         certificate_ends=command.certificate_ends,
     )
-    indexes.put_node(state, node)
+    indexes.put_node(state, removed_nodes.with_records(state, node))
     _record(state, stamp, "node.joined", node.name, f"has joined from {facts.address}")
     return Applied(number=1)
 
@@ -163,6 +163,7 @@ def remove(state: State, stamp: Stamp, command: RemoveNode) -> Answer:
         return Refused(f"{node.name} answers; only a node that is silent can be removed")
     here = state.tasks_at(node.name)
     tasks.lose_these(state, stamp, here, f"{node.name} was removed")
+    removed_nodes.keep(state, state.nodes[node.name])
     indexes.drop_node(state, node.name)
     forgotten.note_node(state, node)
     _record(state, stamp, "node.removed", node.name, "was removed")

@@ -222,6 +222,16 @@ class Node:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class RemovedNode:
+    """The records of data that a `Node` had when it was removed."""
+
+    facts: NodeFacts
+    left: tuple[str, ...] = ()
+    used: tuple[Use, ...] = ()
+    unused_folders: tuple[UnusedFolder, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Event:
     """An event for people."""
 

@@ -10,6 +10,7 @@ import msgspec
 from controlplane.state import events, first_release, indexes, rules
 from controlplane.state.codec import FORMAT, Format, check_read
 from controlplane.state.records import StoredSecret
+from controlplane.state.rows import RemovedNode
 from controlplane.state.tables import (
     App,
     Client,
@@ -271,6 +272,10 @@ def _put_forgotten(state: State, record: tuple[str, Millis]) -> None:
     state.forgotten[record[0]] = record[1]
 
 
+def _put_removed_node(state: State, record: RemovedNode) -> None:
+    state.removed_nodes[record.facts.name] = record
+
+
 def _put_event(state: State, record: Event) -> None:
     events.keep(state, record)
 
@@ -332,6 +337,9 @@ _TABLES: Final[Mapping[str, _Table]] = {
         lambda state: state.forgotten.copy().items(),
         _decoder(tuple[str, Millis]),
         _put_forgotten,
+    ),
+    "removed_nodes": _Table(
+        lambda state: state.removed_nodes.copy().values(), _decoder(RemovedNode), _put_removed_node
     ),
     "events": _Table(lambda state: [*state.lasting, *state.events], _decoder(Event), _put_event),
     "clients": _Table(_clients, _decoder(_Client), _put_client),

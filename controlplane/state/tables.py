@@ -5,7 +5,17 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from controlplane.state.records import SecretKey, StoredSecret, Task, Use
-from controlplane.state.rows import App, Client, Environment, Event, Node, Release, Replica, Service
+from controlplane.state.rows import (
+    App,
+    Client,
+    Environment,
+    Event,
+    Node,
+    Release,
+    RemovedNode,
+    Replica,
+    Service,
+)
 from orb.address_blocks import BLOCK_PREFIX
 from orb.certificates import OWN, Account, Authority, Certificate
 from orb.colocation import Ties
@@ -114,6 +124,8 @@ class State:
     """When a person removed each node, and each user (`user:ann`), the latest last. Certificates
     that were created earlier are refused, also after there is a new one. So is a single one that
     was dated in the future (`n1 END`). Since rules 3."""
+    removed_nodes: dict[NodeName, RemovedNode] = field(default_factory=dict)
+    """Those with data, the latest last (controlplane.state.removed_nodes). Since rules 3."""
     events: deque[Event] = field(default_factory=lambda: deque(maxlen=EVENTS_MAX))
     lasting: deque[Event] = field(default_factory=lambda: deque(maxlen=EVENTS_LASTING_MAX))
     """Older events than those in *events*."""

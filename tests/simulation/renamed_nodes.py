@@ -52,8 +52,7 @@ class Renames:
         self._numbers = count(1)
         self._former: list[NodeName] = []
         self._asked: RenameNode | None = None
-        self._known: set[NodeName] = set()
-        world.watchers[:0] = [self._follow, self._forget_removed]  # before the checks
+        world.watchers.insert(0, self._follow)  # before the checks
 
     def plan(self, within_ms: int) -> None:
         """Let renames happen one after the other, and all within this time."""
@@ -110,17 +109,12 @@ class Renames:
         if self._asked is None or self._asked.node in state.nodes:
             return
         if removed := self._world.agents.get(self._asked.name):
+            self._tell_checks(removed.name, NodeName("wiped"))
             removed.facts = replace(removed.facts, volumes=())
             self._rename_machine(removed.name, self._new_name())
         self._tell_checks(self._asked.node, self._asked.name)
         self._rename_machine(self._asked.node, self._asked.name)
         self._former.append(self._asked.node)
-
-    def _forget_removed(self, state: State) -> None:
-        """The records of unused data go with a node, and do not return if it joins again."""
-        for name in sorted(self._known - state.nodes.keys()):
-            self._tell_checks(name, NodeName("removed"))
-        self._known = set(state.nodes)
 
     def _tell_checks(self, old: NodeName, new: NodeName) -> None:
         for rename in self._world.on_rename:
