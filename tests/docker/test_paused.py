@@ -13,7 +13,7 @@ import pytest
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.runtime import DockerRuntime
-from agent.runtime.containers.streams import Command
+from agent.runtime.containers.streams import Command, Relayed
 from orb.container import Hook
 from orb.ids import Millis, TaskId
 from tests.docker.test_docker_runtime import LONG, assignment, on
@@ -123,4 +123,26 @@ def test_the_commands_after_the_start_wait_for_the_end_of_a_pause(
         assert (await runtime.probe(TASK, ("CMD", "cat", "/a", "/b"), LONG))[0]
 
     monkeypatch.setattr(Command, "start", pausing)
+    on(cluster, steps)
+
+
+@pytest.mark.parametrize("is_late", [False, True])
+def test_a_command_in_a_paused_container_says_how_to_continue_it(
+    engine: docker.DockerClient, cluster: str, monkeypatch: pytest.MonkeyPatch, *, is_late: bool
+) -> None:
+    start = Relayed.start
+
+    async def after_pause(own: Engine, container: str, *more: Any, **options: Any) -> Any:
+        engine.api.pause(container)
+        return await start(own, container, *more, **options)
+
+    async def steps(runtime: DockerRuntime) -> None:
+        container = (await runtime.start(assignment())).container_id
+        if is_late:
+            monkeypatch.setattr(Relayed, "start", after_pause)
+        else:
+            engine.api.pause(container)
+        with pytest.raises(RuntimeFailure, match=f"is paused: `docker unpause {container[:12]}`"):
+            await runtime.execute(TASK, ["true"], tty=False, stdin=False)
+
     on(cluster, steps)

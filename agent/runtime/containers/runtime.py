@@ -265,6 +265,7 @@ class DockerRuntime:
             return await start
         except RuntimeFailure as failure:
             if failure.status == HTTPStatus.CONFLICT:  # it has ended, or was paused, meanwhile
+                await self._running(task)
                 raise RuntimeFailure("the container does not run") from failure
             raise
 
@@ -275,6 +276,9 @@ class DockerRuntime:
 
     async def _running(self, task: TaskId) -> str:
         found = await self._containers.find(task)
+        if found and found["State"] == "paused":
+            how = f"`docker unpause {found['Id'][:12]}` on its node continues it"
+            raise RuntimeFailure(f"the container is paused: {how}")
         if found is None or found["State"] != "running":
             raise RuntimeFailure("the container does not run")
         return str(found["Id"])
