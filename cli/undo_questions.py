@@ -131,10 +131,11 @@ def ask_or_warn(target: Target, number: int | None, *, yes: bool, with_secrets: 
         # Without the number, it would also revert a release that the secret has interrupted.
         words = (target.app, *target.services, str(target.current.number - 1))
         how = f"orbctl undo {' '.join(words)} --with-secrets"
+        others = "services" if target.services else "apps"
         said = (
             f"The last release of {target.app} only changed the secret {target.secret}; "
-            f"`{how}` would revert that. This keeps the new secret and reverts the change "
-            "before it."
+            f"`{how}` would revert that, but not for other {others} that use it. "
+            "This keeps the new secret and reverts the change before it."
         )
         _say(said, asks=not yes and sys.stdin.isatty())
     elif number is None:

@@ -13,7 +13,7 @@ from controlplane.api.checks import (
     notes_on_shared_folders,
 )
 from controlplane.api.former_images import check_former_images
-from controlplane.api.former_secrets import still_restored
+from controlplane.api.former_secrets import still_restored, warnings_of_waiting_versions
 from controlplane.api.kept_settings import with_kept_settings
 from controlplane.api.look import Look
 from controlplane.api.majorities import risks_of_change, warnings_of
@@ -237,10 +237,10 @@ class Changes:
             name=request.name,
             content=request.content,
         )
-        warnings: tuple[str, ...] = ()
+        warnings = tuple(warnings_of_waiting_versions(look.state, environment, request.name))
         if request.spare_work:
             check_no_work_stops(look.state, command)
-            warnings = warnings_of_stopped_work(look.state, command)
+            warnings += warnings_of_stopped_work(look.state, command)
         with telemetry.span("SetSecret", trace, author=author) as span:
             applied = await self._proposed(command, request, author, span.traceparent)
             changes, rolled = [*applied.details], applied.number

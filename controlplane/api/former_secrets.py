@@ -2,9 +2,12 @@
 
 from collections.abc import Iterator
 
+from controlplane.api.nodes import listed
 from controlplane.state import diffs, externals
 from controlplane.state.former_revisions import last_done
+from controlplane.state.new_revisions import needs_approval
 from controlplane.state.tables import Release, State
+from orb.ids import ServiceKey
 
 
 def still_restored(state: State, environment: str, name: str) -> Iterator[str]:
@@ -27,3 +30,23 @@ def before_new_secrets(state: State, release: Release) -> Release | None:
         return None
     now = externals.as_stored(state, release.app.environment, good.spec)
     return good if diffs.same(now, release.spec) else None
+
+
+def warnings_of_waiting_versions(state: State, environment: str, name: str) -> Iterator[str]:
+    """A line for each app in which the approval of a new content would approve more than that."""
+    for key, app in state.apps.items():
+        spec = state.releases[key][app.release].spec
+        if key.environment != environment or not externals.users(spec, name):
+            continue
+        good = last_done(state, key, app.release)
+        before = good.spec.services if good else ()
+        approved = {one.name: externals.with_stored_of(spec, one).task for one in before}
+        waiting = [
+            one.name
+            for one in spec.services
+            if needs_approval(state, state.services.get(ServiceKey(*key, one.name)))
+            and not (one.name in approved and approved[one.name].runs_as(one.task))
+        ]
+        if waiting:
+            what = f"the waiting new version of {listed(waiting)}"
+            yield f"warning: {key.app}: `promote` also approves {what}"

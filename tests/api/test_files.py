@@ -9,9 +9,13 @@ import pytest
 
 from controlplane.api.environments import configs, secrets
 from controlplane.api.look import Filter
+from controlplane.state.commands import SetReleaseStatus
 from orb.cluster import FileView
 from orb.contents import CONTENT_BYTES_MAX, FileKind
+from orb.ids import AppKey
+from orb.lifecycle import ReleaseStatus
 from orb.spec import AppSpec
+from orb.traffic import RolloutSpec
 from orb.v1 import control_pb2 as pb
 from orb.v1 import types_pb2
 from orb.wire import to_message
@@ -175,3 +179,29 @@ def test_who_removes_a_missing_secret_is_told_how_to_list_secrets(tmp_path: Path
         return str(list(caught.value.trailing_metadata() or ()))
 
     assert "`orbctl secret ls` lists secrets" in serve(tmp_path, story)
+
+
+@pytest.mark.parametrize(("image", "warnings"), [("app:v1", 0), ("app:v2", 1)])
+def test_a_new_secret_warns_that_its_approval_includes_a_waiting_version(tmp_path, image, warnings):
+    def version(image: str) -> pb.ApplyRequest:
+        web = with_files(a_service_spec(image=image), a_grant("pass", b"", kind=FileKind.SECRET))
+        web = replace(web, rollout=RolloutSpec(steps=(50, 100), approve=True))
+        spec = an_app_with_files(web, external=("pass",))
+        return pb.ApplyRequest(spec=to_message(spec, types_pb2.AppSpec))
+
+    async def story(served: Serving) -> None:
+        control = served.control()
+        await control.SetSecret(pb.SetSecretRequest(name="pass", content=b"old"))
+        await control.Apply(version("app:v1"))
+        done = SetReleaseStatus(app=AppKey("default", "shop"), number=1, status=ReleaseStatus.DONE)
+        await served.server._proposer.propose(done, author="leader")
+        await control.Apply(version(image))
+        warning = "warning: shop: `promote` also approves the waiting new version of web"
+        for content in (b"new", b"newer"):
+            reply = await control.SetSecret(pb.SetSecretRequest(name="pass", content=content))
+            assert "`orbctl rollout promote shop`" in reply.changes[0]
+            assert reply.changes[1:] == [warning] * warnings
+        other = await control.SetSecret(pb.SetSecretRequest(name="other", content=b"x"))
+        assert not other.changes
+
+    serve(tmp_path, story)

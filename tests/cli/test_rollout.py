@@ -462,6 +462,8 @@ def test_an_undo_names_the_release_with_the_old_secret_to_its_users(orbctl, clus
         assert "secret" not in result.stderr
     else:
         assert f"`orbctl undo {names} 3 --with-secrets`" in result.stderr
+        others = "apps" if names == "shop" else "services"
+        assert f"but not for other {others} that use it" in result.stderr
 
 
 def test_a_command_in_a_question_has_the_environment(orbctl, cluster) -> None:
