@@ -8,6 +8,8 @@ from typing import Final, NamedTuple
 
 COMPOSE_BRIDGE, COMPOSE_SUBNET = "br-0", "172.18.0.0/16"
 """Where Compose would have a container. Rules for a single container or network do not match."""
+DEPTH_MAX: Final = 16
+"""Jumps from chain to chain; nftables allows no more."""
 _OPTION: Final = re.compile(r'(! )?(--?[a-z][\w-]*)((?: "(?:\\.|[^"\\])*"| [^\s!-]\S*)*)')
 
 
@@ -26,15 +28,16 @@ class Rule(NamedTuple):
     target: str
 
 
-def parsed(text: str) -> Rule:
-    """The rule that follows `-A CHAIN`."""
+def parsed(text: str) -> tuple[Rule, ...]:
+    """The rule that follows `-A CHAIN`. One with `-g` becomes a jump and a `RETURN`."""
     conditions: list[Condition] = []
     for negation, option, value in _OPTION.findall(text):
         if option in {"-j", "-g"}:
-            return Rule(tuple(conditions), value.strip())
+            jump = Rule(tuple(conditions), value.strip())
+            return (jump,) if option == "-j" else (jump, jump._replace(target="RETURN"))
         if option not in {"-m", "--comment"}:
             conditions.append(Condition(bool(negation), option, value.strip()))
-    return Rule(tuple(conditions), "")
+    return (Rule(tuple(conditions), ""),)
 
 
 @lru_cache(maxsize=256)  # thousands of rules may have the same source

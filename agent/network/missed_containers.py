@@ -6,7 +6,14 @@ Orb's containers have other bridges and addresses, so an app would lose that lim
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from agent.network.filter_rules import COMPOSE_BRIDGE, COMPOSE_SUBNET, Condition, Rule, is_within
+from agent.network.filter_rules import (
+    COMPOSE_BRIDGE,
+    COMPOSE_SUBNET,
+    DEPTH_MAX,
+    Condition,
+    Rule,
+    is_within,
+)
 from agent.runtime.firewall import FORWARDING
 
 WARNING: Final = (
@@ -14,6 +21,8 @@ WARNING: Final = (
     "add the rules of docs/moving.md#limits-on-what-containers-reach; if that is not needed, run "
     f"`iptables -I {FORWARDING} -i orb-+`"
 )
+ACCEPTED_MAX: Final = 20
+"""The ways to be accepted in a chain that count for its callers; nested chains multiply them."""
 _FOR_ORB: Final = Condition(is_negated=False, option="-i", value="orb-+")
 _DOCKER_POOL: Final = "172.0.0.0/8"
 """A rule for a wider network is not about containers. Many write this for 172.16.0.0/12."""
@@ -54,19 +63,19 @@ def _reached(chains: _Chains, sender: _Sender) -> Iterator[tuple[Rule, bool]]:
     """The rules that a new connection may reach, each with whether it is only for Compose."""
     waiting = [(FORWARDING, False, set[frozenset[Condition]]())]
     seen: set[tuple[str, bool, bool]] = set()
-    accepted = {name: set(_others_accepted(rules)) for name, rules in chains.items()}
+    accepted = _Accepted(chains, sender)
     while waiting:
         # `alone` has the conditions under which all but Compose have left.
         name, is_chosen, alone = waiting.pop()
         gone: set[frozenset[Condition]] = set()  # the conditions under which it has left the chain
         for rule in chains.get(name, ()):
-            left = frozenset(one for one in rule.conditions if not _always_holds(one, sender))
+            left = _open_conditions(rule, sender)
             if frozenset() in gone or left in gone:
                 continue
             if rule.target in {"RETURN", "ACCEPT"}:
                 gone.add(left)
                 if sender is _COMPOSE:
-                    alone.update(left - {one} for one in left if _chooses_others(one))
+                    alone.update(_without_others(left))
             is_alone = any(each <= left for each in alone)
             is_for_compose = is_chosen or is_alone or any(map(_chooses_compose, rule.conditions))
             yield rule, is_for_compose
@@ -74,19 +83,50 @@ def _reached(chains: _Chains, sender: _Sender) -> Iterator[tuple[Rule, bool]]:
             if step not in seen and all(map(_may_hold, rule.conditions)):
                 seen.add(step)
                 waiting.append((rule.target, is_for_compose, set(alone)))
-            if sender is _COMPOSE and not is_for_compose:
-                alone.update(left | each for each in accepted.get(rule.target, ()))
+            ways = [] if is_for_compose else [left | each for each in accepted.by(rule.target)]
+            if sender is _COMPOSE:
+                alone.update(rest for way in ways for rest in _without_others(way))
+            else:
+                gone.update(ways)
 
 
-def _others_accepted(rules: Sequence[Rule]) -> Iterator[frozenset[Condition]]:
-    """The conditions under which a chain accepts all but Compose: only Compose returns from it."""
-    for rule in rules:
-        others = set(filter(_chooses_others, rule.conditions))
-        if rule.target == "RETURN" and others.issuperset(rule.conditions):
-            return
-        if rule.target == "ACCEPT" and others:
-            rest = set(rule.conditions) - others
-            yield frozenset(one for one in rest if not _always_holds(one, _COMPOSE))
+class _Accepted:
+    """The conditions under which packets do not come back from a jump."""
+
+    def __init__(self, chains: _Chains, sender: _Sender) -> None:
+        self._chains, self._sender = chains, sender
+        self._known: dict[str, list[frozenset[Condition]]] = {"ACCEPT": [frozenset()]}
+
+    def by(self, target: str, depth: int = 0) -> list[frozenset[Condition]]:
+        """Those of a chain and of the chains that it calls."""
+        if target not in self._known and depth <= DEPTH_MAX:
+            self._known[target] = []
+            ways = dict.fromkeys(self._ways(target, depth))
+            widest = sorted(ways, key=lambda way: (not _without_others(way), len(way)))
+            self._known[target] = widest[:ACCEPTED_MAX]
+        return self._known.get(target, [])
+
+    def _ways(self, chain: str, depth: int) -> Iterator[frozenset[Condition]]:
+        may_have_left = False
+        for rule in self._chains.get(chain, ()):
+            if rule.target == "RETURN":
+                if all(map(_chooses_others, rule.conditions)):
+                    return
+                may_have_left = True
+            for inner in self.by(rule.target, depth + 1):
+                way = _open_conditions(rule, self._sender) | inner
+                if not may_have_left or _without_others(way):
+                    yield way
+
+
+def _open_conditions(rule: Rule, sender: _Sender) -> frozenset[Condition]:
+    return frozenset(one for one in rule.conditions if not _always_holds(one, sender))
+
+
+def _without_others(conditions: frozenset[Condition]) -> list[frozenset[Condition]]:
+    """The rest of the conditions if some choose all but Compose; else nothing."""
+    others = set(filter(_chooses_others, conditions))
+    return [conditions - others] if others else []
 
 
 def _always_holds(condition: Condition, sender: _Sender) -> bool:

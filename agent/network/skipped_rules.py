@@ -17,6 +17,7 @@ from agent.network.addresses import OF_CONTAINERS, client_cards
 from agent.network.filter_rules import (
     COMPOSE_BRIDGE,
     COMPOSE_SUBNET,
+    DEPTH_MAX,
     Condition,
     Rule,
     is_within,
@@ -38,8 +39,6 @@ LISTED_MAX: Final = 200
 STEPS_MAX: Final = 100_000
 """Comparisons with rules until the firewall changes. They take up to a second. Those for a new
 port hold up the agent."""
-DEPTH_MAX: Final = 16
-"""Jumps from chain to chain; nftables allows no more."""
 CHECKED: Final = "orb-checked"
 """The comment of a rule by which the operator ends the warning for the ports that it matches."""
 UNKNOWN_CLIENTS: Final = "unknown"
@@ -100,7 +99,7 @@ class Filter:
                 continue
             if not chain.startswith(_JAIL) and _OF_TASKS not in text:
                 name = CHECKED if CHECKED in text else chain
-                self._chains.setdefault(name, []).append(parsed(text))
+                self._chains.setdefault(name, []).extend(parsed(text))
         self._chains = _followed(self._chains)
         checked = self._chains.get(CHECKED, ())
         self.misses_containers = missed_containers.are_missed(self._chains, checked, network)

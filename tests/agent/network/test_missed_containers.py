@@ -144,3 +144,28 @@ def test_all_others_may_be_accepted_in_a_chain_before_a_limit():
     assert WARNING not in told(limit, jump, accept)
     assert WARNING not in told(f"{USER} -i eth0 -j first", accept, limit)
     assert WARNING not in told(f"{USER} -i br-+ -j first", accept, limit)
+
+
+@pytest.mark.parametrize("jump", ["-j", "-g"])
+@pytest.mark.parametrize("place", range(3))
+def test_all_others_may_be_accepted_in_a_deeper_chain(jump, place):
+    steps = (f"{USER} {{}}-j a", f"a {{}}{jump} b", "b {}-j ACCEPT")
+    rules = [one.format("! -i br-+ " * (at == place)) for at, one in enumerate(steps)]
+    limit = f"{USER} {LAN} -j DROP"
+    assert WARNING in told(*rules, limit)
+    assert WARNING not in told("a -j RETURN", *rules, limit)
+    assert WARNING not in told("b -g empty", *rules, limit)
+
+
+def test_packets_do_not_come_back_from_a_goto():
+    limit, log = f"{USER} {LAN} -j DROP", "other -j LOG"
+    assert WARNING in told(f"{USER} ! -i br-+ -g other", log, limit)
+    assert WARNING not in told(f"{USER} ! -i br-+ -j other", log, limit)
+    assert WARNING not in told(f"{USER} -g other", log, BY_BRIDGE)
+
+
+def test_a_rule_for_orb_does_not_count_if_another_chain_has_accepted_its_packets():
+    jumps = BY_BRIDGE, f"{USER} -j a", "a -j b", f"{USER} {LAN} -i orb-+ -j DROP"
+    accept = "b -s 10.0.0.0/8 -j ACCEPT"
+    assert WARNING in told(*jumps, accept)
+    assert WARNING not in told(*jumps, f"b {LAN} -j RETURN", accept)

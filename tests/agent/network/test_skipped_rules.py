@@ -301,3 +301,11 @@ def test_changed_rules_are_parsed_and_compared_outside_the_event_loop(monkeypatc
         run(run_until_first_ends(skipped.run(LoopClock()), asyncio.sleep(1)))
         assert len([*skipped.troubles(a_table(*ROUTES), Machine(addresses=(ANYWHERE,)))]) == count
     assert len(steps.mock_calls) == outside[-1] > 0
+
+
+def test_the_rules_behind_a_goto_limit_no_port() -> None:
+    local = "INPUT -p tcp -m tcp --dport 80 -g other", "INPUT -j DROP", "other -j LOG"
+
+    assert told(ONLY_OFFICE, *local) == [warning("tcp", 80)]
+    assert told(ONLY_OFFICE, *local, policy="DROP") == []
+    assert told(f"{USER} -g other", ONLY_OFFICE) == []
