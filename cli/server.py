@@ -276,8 +276,9 @@ async def _take_next_step(
     if found.role != "learner":
         if found.has_lost_folder:
             raise Conflict(
-                f"server {new.name} is a member already, but has lost its data and has no vote",
-                remedy=_how_to_replace(new),
+                f"server {new.name} is a member already, but answers with another data folder "
+                "and has no vote",
+                remedy=_about_other_folder(new),
             )
         if leaves:
             return await _remove_last(client, view, found, leaves)
@@ -294,13 +295,19 @@ async def _take_next_step(
 
 
 def _why_silent(found: ServerView, new: New) -> str:
-    """What to do about a new server that does not answer. An empty folder does not help one that
-    has already answered with another."""
+    """What to do about a new server that does not answer. It must not ask for an empty folder:
+    with a mistyped address, the operator might empty that of another server."""
     if found.has_lost_folder:
-        return f"has lost its data: {_how_to_replace(new)}"
+        return f"answers with another data folder: {_about_other_folder(new)}"
     if found.healthy and found.version:  # every server counts as healthy in its first second
         return "has not stored the data yet: if that lasts, check its free disk space"
-    return f"waiting for it at {new.place.peer}: start it with an empty folder and `join`"
+    return f"waiting for it at {new.place.peer}: check this address, and that it runs with `join`"
+
+
+def _about_other_folder(new: New) -> str:
+    """The leader cannot tell a lost folder from that of a predecessor with the same name."""
+    stop = f"stop a former {new.name} that still runs"
+    return f"{stop}; if there is none and this lasts, {_how_to_replace(new)}"
 
 
 def _how_to_replace(new: New) -> str:

@@ -90,7 +90,7 @@ def test_a_server_that_is_not_there_is_asked_for(orbctl: Orbctl, cluster: FakeCl
     result = orbctl("server", "add", S4, "--timeout", "1s")
     assert result.exit_code == 3
     assert result.stdout == (
-        "s4  waiting for it at 10.0.0.4:7401: start it with an empty folder and `join`\n"
+        "s4  waiting for it at 10.0.0.4:7401: check this address, and that it runs with `join`\n"
     )
 
 
@@ -152,7 +152,10 @@ def test_a_new_server_whose_folder_was_emptied_after_its_first_answer_must_be_re
     result = orbctl("server", "add", S4, "--timeout", "1s")
     assert (result.exit_code, result.stdout) == (
         3,
-        "s4  has lost its data: start it with `join`, then `orbctl server replace s4 s4=HOST`\n",
+        (
+            "s4  answers with another data folder: stop a former s4 that still runs; if there is "
+            "none and this lasts, start it with `join`, then `orbctl server replace s4 s4=HOST`\n"
+        ),
     )
 
 
@@ -163,6 +166,7 @@ def test_a_voter_that_has_lost_its_folder_is_not_added_but_must_be_replaced(
     cluster.status = a_status(servers=(a_server("s1", "leader"), emptied))
     result = orbctl("server", "add", S4)
     assert (result.exit_code, result.stdout) == (1, "")
+    assert "stop a former s4 that still runs" in result.stderr
     assert "then `orbctl server replace s4 s4=HOST`" in result.stderr
 
 
