@@ -45,6 +45,8 @@ PAUSE_S: Final = 0.15
 """The pause between two attempts, in seconds."""
 REDIAL_S: Final = 0.03
 """The same if the next attempt may reach the leader through a load balancer."""
+CONNECTIONS_MAX: Final = 5
+"""Connections that a bidirectional stream tries while other requests give them up."""
 UNANSWERED: Final = "\nThe servers had not answered yet: the change may or may not have been made."
 LOST_ANSWER: Final = "; an answer was lost, so the change may or may not have been made"
 LOST_BEFORE: Final = "\nbefore that an answer was lost, so the change may or may not have been made"
@@ -182,16 +184,19 @@ class Channels:
         """Open a bidirectional stream to the leader. Raises Unreachable, Unavailable."""
         # Such a call is not repeated. So a question on the same connection first shows that it
         # leads to the leader, and that the server has not closed it while it was idle.
-        seconds = UPLOAD_ANSWER_MS / 1000 if self._conversations else ANSWER_S
-        question = pb.GetRequest(kind="KIND_ENVIRONMENTS", limit=1)
-        try:
-            _, channel = await self._request(
-                "Get", question, pb.GetReply, seconds, self._patience(), UPLOAD_ANSWER_MS
-            )
-        except Unknown:
-            raise _too_slow(seconds) from None
-        if channel not in self._open.values():  # another request has given it up meanwhile
-            return await self.converse(method, answer)
+        for _ in range(CONNECTIONS_MAX):
+            seconds = UPLOAD_ANSWER_MS / 1000 if self._conversations else ANSWER_S
+            question = pb.GetRequest(kind="KIND_ENVIRONMENTS", limit=1)
+            try:
+                _, channel = await self._request(
+                    "Get", question, pb.GetReply, seconds, self._patience(), UPLOAD_ANSWER_MS
+                )
+            except Unknown:
+                raise _too_slow(seconds) from None
+            if channel in self._open.values():  # or another request has given it up meanwhile
+                break
+        else:
+            raise _closed()
         begin = channel.stream_stream(SERVICE + method, _serialize, answer.FromString)
         stream: grpc.aio.StreamStreamCall[Message, M] = begin(None)
         self._conversations[stream] = channel
@@ -257,7 +262,7 @@ class Channels:
         raise_if_cancelled()
         patience.has_lost_answer = True
         if begun or patience.is_over:
-            raise Unavailable("the connection to the server was closed", remedy="try again")
+            raise _closed()
         await self._clock.sleep(PAUSE_S)
 
     async def _why_no_leader(self, address: str) -> str:
@@ -338,6 +343,10 @@ class Channels:
             options = (*_OPTIONS, *((limit, answer_ms) for limit in limits))
             self._open[key] = grpc.aio.secure_channel(address, self._credentials, options=options)
         return self._open[key]
+
+
+def _closed() -> Unavailable:
+    return Unavailable("the connection to the server was closed", remedy="try again")
 
 
 def _too_slow(seconds: float) -> Unavailable:

@@ -95,3 +95,11 @@ async def test_a_command_does_not_start_on_a_connection_that_is_about_to_close(
     await stream.write(pb.ExecInput())
     assert await stream.code() is grpc.StatusCode.OK
     await channels.close()
+
+
+async def test_a_command_gives_up_if_each_connection_is_about_to_close(
+    channels: Channels, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(channels, "_request", AsyncMock(return_value=(pb.GetReply(), Mock())))
+    with pytest.raises(Unavailable, match="the connection to the server was closed"):
+        await channels.converse("Exec", pb.ExecOutput)
