@@ -28,8 +28,10 @@ _PART: Final = re.compile(
 """Flags, the start of a group, an escaped character, a set, a repetition, or a character."""
 _CODED: Final = re.compile("\\\\[xuUN0-9]|[\ufffd\u2028\u2029]")
 """Numeric escapes, references to groups, and characters that JSON escapes."""
-_PLACES: Final = frozenset({"^", "$", r"\b", r"\B", r"\A", r"\Z"})
+_PLACES: Final = frozenset({"^", "$", r"\b", r"\B", r"\A", r"\Z", r"\z"})
 """Escapes that match a position, not a character."""
+_ONE_CHARACTER: Final = re.compile(r"\.|\[|\\(?:[afnrtvdDsSwW]|[^a-zA-Z])")
+"""The start of a part that matches one character. A newer Python may know further escapes."""
 _SPECIAL: Final = frozenset(".^$*+?{}[]\\|()")
 _COUNTS: Final = {"*": (0, None), "+": (1, None), "?": (0, 1)}
 _ENCODED: Final = {
@@ -130,7 +132,7 @@ def _translated(part: str, flags: int) -> str | _Set | None:
     character = _literal(part)
     if character.isascii() and character:
         return _ENCODED.get(character) or re.escape(character)
-    if not character and part != "." and part[0] not in "[\\":
+    if not character and not _ONE_CHARACTER.match(part):
         return None
     one = re.compile(part, flags & (re.IGNORECASE | re.ASCII))
     members = {code for code in range(128) if one.fullmatch(chr(code))}

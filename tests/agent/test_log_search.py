@@ -8,6 +8,7 @@ import re
 import select
 from collections.abc import Sequence
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -233,6 +234,12 @@ def test_patterns_for_which_every_line_has_to_be_read_are_few() -> None:
     assert unclear == [
         *("\u2028", "\ufffd", "(?=E)ERR", r"(.)\1b", "b{}", "(?x) took \\ ", r"\x61ab"),
     ]
+
+
+def test_escapes_of_newer_pythons_are_not_taken_for_characters() -> None:
+    """Python 3.14 knows the first, and none the second yet."""
+    assert stored(Mock(pattern=r"failed\z", flags=0)) == re.compile(b"failed")
+    assert stored(Mock(pattern=r"failed\y", flags=0)) is None
 
 
 def test_processes_share_the_files(tmp_path: Path) -> None:
