@@ -200,6 +200,8 @@ def _unique(
     identify: Callable[[Node], str], join: Callable[[Node, Node], Node | None] = lambda *_: None
 ) -> Rule:
     def rule(base: Node, over: Node, where: Where, problems: Problems) -> Node:
+        if is_null(base):
+            return over
         if not (isinstance(base, ListNode) and isinstance(over, ListNode)):
             return base if is_null(over) else _refuse_other_form(base, over, where, problems)
         known = {identify(item): number for number, item in enumerate(base.items)}

@@ -309,3 +309,15 @@ def test_a_reset_of_all_services_keeps_those_that_the_file_includes(
     later = tmp_path / "later.yaml"
     later.write_text(f"include: [second.yaml]\nservices: !reset {value}")
     assert variables_of_web(first, later) == {"B"}
+
+
+@pytest.mark.parametrize(("key", "item"), [("volumes", "/data"), ("ports", "80:80")])
+def test_an_extended_service_may_have_a_list_without_items(
+    tmp_path: Path, key: str, item: str
+) -> None:
+    write_web(tmp_path / "base.yaml", f"{key}: null")
+    own = f"{key}: ['{item}']"
+    extends = "extends: {file: base.yaml, service: web}"
+    extending = write_web(tmp_path / "extending.yaml", f"{own}, {extends}")
+    plain = write_web(tmp_path / "plain.yaml", own)
+    assert load([extending], environment={}).app == load([plain], environment={}).app
