@@ -177,6 +177,8 @@ def _global(setting: Setting, layout: Layout) -> Iterator[str]:
     yield f"    tune.bufsize {BUFFER_BYTES}"
     yield f"    tune.h2.initial-window-size {UPLOAD_BYTES}"
     yield f"    tune.http.maxhdr {HEADERS_MAX}"
+    # nginx passes requests on as HTTP/1.0. A DELETE or GET with a body would get status 413.
+    yield "    h1-accept-payload-with-any-method"
     yield "    ssl-default-bind-options ssl-min-ver TLSv1.2"
     # HAProxy sends no requests of its own. Without this line each start and reload reads all
     # certificate authorities of the machine for them, which is most of their processor time.
@@ -187,12 +189,17 @@ def _global(setting: Setting, layout: Layout) -> Iterator[str]:
         yield f"    log abns@{setting.log} format raw local0"
 
 
+_HAS_OLD_BODY: Final = "HTTP_1.0 HTTP_CONTENT"
+"""A server that expects no body in HTTP/1.0 must not take it for the next request."""
+
+
 def _defaults(setting: Setting, network: str) -> Iterator[str]:
     """The `defaults` sections: common ones, those of HTTP backends with their shared rules, and the
     rest."""
     yield from ("", "defaults common", *_common(setting))
     yield from ("", f"defaults {REQUESTS} from common", "    mode http")
     yield from forwarded.of_backend(setting.balancers.by_header, network)
+    yield f"    http-request set-header Connection close if {_HAS_OLD_BODY}"
     yield from ("", "defaults others from common")
 
 
