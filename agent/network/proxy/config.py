@@ -189,8 +189,8 @@ def _global(setting: Setting, layout: Layout) -> Iterator[str]:
         yield f"    log abns@{setting.log} format raw local0"
 
 
-_HAS_OLD_BODY: Final = "HTTP_1.0 HTTP_CONTENT"
-"""A server that expects no body in HTTP/1.0 must not take it for the next request."""
+_HAS_OLD_BODY: Final = "!HTTP_1.1 !HTTP_2.0 HTTP_CONTENT"
+"""A server that expects no body before HTTP/1.1 must not take it for the next request."""
 
 
 def _defaults(setting: Setting, network: str) -> Iterator[str]:

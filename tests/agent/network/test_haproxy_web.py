@@ -543,8 +543,9 @@ def test_a_distant_client_uploads_more_than_64_kb_per_round_trip(tmp_path: Path)
 
 @pytest.mark.parametrize("method", [b"DELETE", b"GET"])
 @pytest.mark.parametrize("more", [b"", b", upgrade\r\nUpgrade: tcp"])
+@pytest.mark.parametrize("version", [b"1.0", b"0.9"])
 def test_a_body_passes_in_http_1_0_as_the_last_of_its_connection(
-    tmp_path: Path, method: bytes, more: bytes
+    tmp_path: Path, method: bytes, more: bytes, version: bytes
 ) -> None:
     async def echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         asked = await reader.readuntil(b"}")
@@ -554,8 +555,8 @@ def test_a_body_passes_in_http_1_0_as_the_last_of_its_connection(
         server = await start_server(echo, HERE, 0)
         port = server.sockets[0].getsockname()[1]
         await bench.proxy.put(replace(bench, target=port).layout(1, 2))
-        request = b"%b / HTTP/1.0\r\nConnection: keep-alive%b\r\nContent-Length: 2\r\n\r\n{}"
-        (answer,) = await ask(bench.port, request % (method, more))
+        request = b"%b / HTTP/%b\r\nConnection: keep-alive%b\r\nContent-Length: 2\r\n\r\n{}"
+        (answer,) = await ask(bench.port, request % (method, version, more))
         server.close()
         assert answer.endswith(b"\r\n\r\n{}")
         assert b"keep-alive" not in answer.partition(b"\r\n\r\n")[2]
