@@ -38,7 +38,8 @@ def warnings_of_waiting_versions(state: State, environment: str, name: str) -> I
         spec = state.releases[key][app.release].spec
         if key.environment != environment or not externals.users(spec, name):
             continue
-        good = last_done(state, key, app.release)
+        # The first release needs no approval, and is never done with a wrong password.
+        good = last_done(state, key, app.release) or state.releases[key].get(1)
         before = good.spec.services if good else ()
         approved = {one.name: externals.with_stored_of(spec, one).task for one in before}
         waiting = [

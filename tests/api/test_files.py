@@ -182,7 +182,10 @@ def test_who_removes_a_missing_secret_is_told_how_to_list_secrets(tmp_path: Path
 
 
 @pytest.mark.parametrize(("image", "warnings"), [("app:v1", 0), ("app:v2", 1)])
-def test_a_new_secret_warns_that_its_approval_includes_a_waiting_version(tmp_path, image, warnings):
+@pytest.mark.parametrize("was_done", [True, False])
+def test_a_new_secret_warns_that_its_approval_includes_a_waiting_version(
+    tmp_path, image, warnings, was_done
+):
     def version(image: str) -> pb.ApplyRequest:
         web = with_files(a_service_spec(image=image), a_grant("pass", b"", kind=FileKind.SECRET))
         web = replace(web, rollout=RolloutSpec(steps=(50, 100), approve=True))
@@ -194,7 +197,8 @@ def test_a_new_secret_warns_that_its_approval_includes_a_waiting_version(tmp_pat
         await control.SetSecret(pb.SetSecretRequest(name="pass", content=b"old"))
         await control.Apply(version("app:v1"))
         done = SetReleaseStatus(app=AppKey("default", "shop"), number=1, status=ReleaseStatus.DONE)
-        await served.server._proposer.propose(done, author="leader")
+        if was_done:
+            await served.server._proposer.propose(done, author="leader")
         await control.Apply(version(image))
         warning = "warning: shop: `promote` also approves the waiting new version of web"
         for content in (b"new", b"newer"):
