@@ -26,6 +26,9 @@ def database_node(state: State, task: Task) -> NodeName | None:
     replica, spec = state.replicas.get(task.replica), state.spec_of(task)
     if replica is None or database_folders(spec).isdisjoint(replica.local_paths):
         return None
+    service = state.services.get(task.replica.owner)
+    if service is not None and service.spec.is_global:
+        return None  # it cannot go to that node, where another replica has the files
     own = replica.returns_to or bound_paths.node_with_copies(state, replica)
     if own is None or own == task.node or own not in state.nodes:
         return None
