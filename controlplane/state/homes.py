@@ -41,7 +41,6 @@ SOME_VOLUMES_RULES: Final = 3
 """Since these rules, a volume is also found if it was, or will be, one of several."""
 BOTH_KINDS_RULES: Final = 3
 """Since these rules, the data of unnamed volumes is also found if the named ones are new."""
-
 OLD_VOLUMES_RULES: Final = 3
 """Since these rules, an older version returns to the node where it had its volumes, though the
 newest one gets others on another node."""
@@ -275,6 +274,7 @@ def from_before(state: State, key: ReplicaKey) -> NodeName | None:
         return None
     taken = {replica.home for replica in state.replicas_in(key.owner)}
     taken.update(left_data.nodes_of_others(state, key, names))
+    taken.update(removed_nodes.outdated(state, key, there))
     return next((name for name in sorted(there) if name not in taken), None)
 
 

@@ -264,7 +264,7 @@ def may_have_data(state: State, key: ReplicaKey, home: NodeName, *, external: bo
     if any(node == home or (node is None and is_own) for node in inherited):
         return True
     unknown = [data for data in named(key, spec) if data.key not in state.used_on]
-    if is_own and unknown and home not in state.nodes:  # the records went with the node
+    if is_own and unknown and home not in state.nodes:  # a removed node's records do not count
         return True
     used = (data for data in named(key, spec) if is_own and _may_have_used(state, key, data, home))
     is_recorded = any(node == home for _, node in _found(state, key, spec))

@@ -125,7 +125,7 @@ def move_waiting(state: State, before: Sequence[Service]) -> None:
         for replica in state.replicas_in(service.key):
             key, spec, home = replica.key, service.spec.task, replica.home
             runs = any(task.node and not task.ended for task in state.tasks_in(key))
-            if runs or home is None or home not in state.nodes:  # a removed node has no records
+            if runs or home is None or home not in state.nodes:  # its records are set aside
                 continue
             found = node_of(state, key, spec) or _node_of_shared(state, key, spec)
             if found in {None, home}:

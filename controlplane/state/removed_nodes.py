@@ -4,13 +4,14 @@ While a node is removed, its records lead no new replica there: a person has giv
 is written elsewhere meanwhile is newer, and its records stay the only ones.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from itertools import takewhile
 from typing import Final
 
 from controlplane.state.last_uses import LAST_USES_RULES, OF, named
-from controlplane.state.left_data import FOLDERS, WHOLE_SERVICE
+from controlplane.state.left_data import FOLDERS, WHOLE_SERVICE, nodes_with
+from controlplane.state.record_limits import newest_left
 from controlplane.state.rows import RemovedNode
 from controlplane.state.tables import Node, State, Task
 from orb.ids import NodeName, ReplicaKey, ServiceKey
@@ -26,7 +27,11 @@ def keep(state: State, node: Node) -> None:
     if state.rules < LAST_USES_RULES or not (node.left or node.used or node.unused_folders):
         return
     state.removed_nodes[node.name] = RemovedNode(
-        facts=node.facts, left=node.left, used=node.used, unused_folders=node.unused_folders
+        facts=node.facts,
+        left=node.left,
+        used=node.used,
+        unused_folders=node.unused_folders,
+        other_copies=tuple(sorted(_other_copies(state, node, state.nodes.values()))),
     )
     if len(state.removed_nodes) > REMOVED_MAX:
         del state.removed_nodes[next(iter(state.removed_nodes))]
@@ -45,6 +50,15 @@ def awaited_by(state: State, task: Task) -> NodeName | None:
     return None
 
 
+def outdated(state: State, key: ReplicaKey, nodes: Sequence[NodeName]) -> Iterator[NodeName]:
+    """Those that have joined again without the record of an explicitly named volume of the replica,
+    which was left on another node."""
+    for data in named(key, state.services[key.owner].spec.task):
+        holders = nodes_with(state, _on_disk(data.key))
+        if holders and data.key not in state.used_on:
+            yield from (name for name in nodes if name in state.forgotten and name not in holders)
+
+
 def with_records(state: State, node: Node) -> Node:
     """A node that joins, with those records from before its removal that still hold."""
     if node.name not in state.removed_nodes:
@@ -56,6 +70,9 @@ def with_records(state: State, node: Node) -> Node:
     if not _has_same_disk(old.facts, node.facts):
         return node
     used = {key for other in others for use in other.used for key in _spellings(use.key)}
+    copies = _other_copies(state, old, others)
+    newer = {name for _, name in copies.difference(old.other_copies)}
+    used.update(key for one in _records(old) if _on_disk(one) in newer for key in _spellings(one))
     left = {_subject(record) for other in others for record in other.left}
     deleted = {*old.facts.volumes}.difference(node.facts.volumes)
 
@@ -66,12 +83,57 @@ def with_records(state: State, node: Node) -> Node:
             return not _has_moved(state, record, node.name)
         return record.partition("/")[0] not in deleted
 
+    uses = tuple(use for use in old.used if holds(use.key))
+    # Other keys and apps find an explicit name only in `left`, which got no records meanwhile.
+    names = (name for use in uses if (name := _on_disk(use.key)))
+    records = dict.fromkeys((*old.left, *names))
+    kept = [one for one in records if _subject(one) not in left and holds(one)]
     return replace(
         node,
-        left=tuple(one for one in old.left if _subject(one) not in left and holds(one)),
-        used=tuple(use for use in old.used if holds(use.key)),
+        left=newest_left(state, _without_lone_lists(kept)),
+        used=uses,
         unused_folders=old.unused_folders,
     )
+
+
+def _without_lone_lists(records: list[str]) -> tuple[str, ...]:
+    """The list of all folders of a service only holds with a record of one of its replicas."""
+    words = {one: one.partition(" ")[0].rpartition("/") for one in records}
+    owners = {owner for owner, _, number in words.values() if number != str(WHOLE_SERVICE)}
+    return tuple(one for one in records if words[one][0] in owners)
+
+
+def _other_copies(
+    state: State, node: Node | RemovedNode, others: Iterable[Node | RemovedNode]
+) -> set[tuple[NodeName, str]]:
+    """Where else its data is that any service of any app can go on with."""
+    names = {*map(_on_disk, _records(node))} - {""}
+    copies = _copies(state, others) if names else ()
+    return {(there, name) for there, name in copies if name in names and there != node.facts.name}
+
+
+def _copies(state: State, nodes: Iterable[Node | RemovedNode]) -> Iterator[tuple[NodeName, str]]:
+    """All such data. Unused folders have no number, and count for the first replica."""
+    for node in nodes:
+        yield from ((node.facts.name, _on_disk(one)) for one in _records(node))
+        yield from ((node.facts.name, f"{one.path}/1") for one in node.unused_folders)
+    for key, replica in state.replicas.items():
+        if replica.bound is not None:
+            yield from ((replica.bound, f"{path}/{key.number}") for path in replica.local_paths)
+
+
+def _records(node: Node | RemovedNode) -> tuple[str, ...]:
+    return (*node.left, *(use.key for use in node.used))
+
+
+def _on_disk(record: str) -> str:
+    """The bound folder or explicit name of a record with the replica's number, as in `/srv/pg/1`
+    and `name:pg/1`; empty for other data."""
+    word, _, name = record.partition(" ")
+    found = f"{name}/{word.rpartition('/')[2]}"
+    if word.startswith(FOLDERS):
+        return found
+    return found.replace(" ", "") if name.startswith("name:") and OF not in name else ""
 
 
 def _has_same_disk(old: NodeFacts, new: NodeFacts) -> bool:
@@ -87,7 +149,7 @@ def _spellings(key: str) -> Iterator[str]:
     data, _, name = key.partition(OF)[0].partition(_NAMED)
     if name:
         yield data
-        yield f"name:{name}/{data.rpartition('/')[2]}"
+        yield f"name:{name.replace(' ', '')}/{data.rpartition('/')[2]}"
 
 
 def _subject(record: str) -> str:
@@ -106,7 +168,7 @@ def _has_moved(state: State, record: str, node: NodeName) -> bool:
     name, _, number = record.partition(" ")[0].removeprefix(FOLDERS).rpartition("/")
     if not number.isdecimal():
         return False
-    key = ReplicaKey(*ServiceKey(*name.split(".", 2)), max(int(number), WHOLE_SERVICE + 1))
+    key = ReplicaKey(*ServiceKey(*name.split(".", 2)), int(number))
     replica = state.replicas.get(key)
     if replica is None:
         return False

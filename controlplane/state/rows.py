@@ -229,6 +229,8 @@ class RemovedNode:
     left: tuple[str, ...] = ()
     used: tuple[Use, ...] = ()
     unused_folders: tuple[UnusedFolder, ...] = ()
+    other_copies: tuple[tuple[NodeName, str], ...] = ()
+    """The copies of its bound folders and explicitly named volumes that other nodes had then."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,0 +1,65 @@
+"""The records that a removed node gets back lead no replica to older data."""
+
+import pytest
+
+from controlplane.state import snapshots
+from tests.reconcilers.rejoin_histories import Fleet, history, service
+from tests.reconcilers.test_left_folders import DONE, on
+
+
+@pytest.mark.parametrize("seed", [*range(12), 335, 1487, 1506, 3249])
+def test_they_do_no_harm(seed, monkeypatch) -> None:
+    """Some histories go wrong anyway, as when a global service has had a copy on each node."""
+    steps = history(seed)
+    if Fleet().play(steps).wrong and not Fleet(forgets=False).play(steps).wrong:
+        monkeypatch.setattr("controlplane.state.removed_nodes.REMOVED_MAX", 0)
+        assert Fleet().play(steps).wrong, steps
+
+
+@pytest.mark.parametrize(
+    "steps",
+    [
+        "apply db:n:1, forget, apply db:m:1, join, undo",
+        "apply db:n:1, down, forget, apply db:m:1, join, apply db:n:1",
+        "apply db:m:2, forget, apply db:n:2, join, apply db:m:2",
+        "apply db:n:1, switch, forget, apply db:n:1, join, switch, apply db:n:1",
+        "apply db:b:1, down, forget, apply pg:b:1, down, join, apply db:b:1",
+        "apply db:b:1, down, forget, apply db:b:1, apply web::1, wait, down, join, apply db:b:1",
+        "apply db:b:1, switch, forget, apply db:b:1, join, switch, apply db:b:1",
+        "apply db:b:1, switch, forget, apply db:b:1, switch, join, apply db:b:1",
+    ],
+)
+def test_data_that_was_written_under_another_name_is_newer(steps) -> None:
+    fleet = Fleet().play(steps.split(", "))
+    assert (fleet.wrong, fleet.waiting()) == ([], [])
+
+
+def test_an_explicit_name_is_found_under_another_key() -> None:
+    fleet = Fleet().play(["apply db:n:1", "forget", "apply db::1", "join", "apply db:m:1"])
+    assert (fleet.wrong, fleet.toy.where("db/1")) == ([], ["n1"])
+
+
+@pytest.mark.parametrize("between", ["down", "scale 0", "down, forget, join"])
+def test_a_database_that_returns_as_global_starts_on_each_node(between) -> None:
+    fleet = Fleet().play(["apply db:b:1", *between.split(", "), "apply db:b:g", "wait"])
+    assert (len(fleet.toy.living()), fleet.toy.release()[1]) == (4, DONE)
+
+
+def test_a_folder_that_another_service_already_had_elsewhere_is_not_newer() -> None:
+    fleet = Fleet().play([])
+    toy = fleet.toy
+    toy.apply_app(on("n1", service("api:b:1")))
+    fleet.play(["wait"])
+    toy.apply_app(on("n1", service("api:b:1")), on("n2", service("db:b:1")))
+    left = fleet.play(["wait", "down"]).toy.state.nodes["n2"].left
+    fleet.play(["forget"])
+    toy.state = snapshots.restored(snapshots.chunks(toy.state))
+    assert [*toy.state.removed_nodes] == ["n2"]
+    assert fleet.play(["join"]).toy.state.nodes["n2"].left == left != ()
+
+
+def test_a_further_replica_keeps_its_records_while_the_first_one_runs() -> None:
+    fleet = Fleet().play(["apply db:b:2", "scale 1"])
+    before = {name: node.left for name, node in fleet.toy.state.nodes.items()}
+    fleet.play(["forget 2", "join"])
+    assert {name: node.left for name, node in fleet.toy.state.nodes.items()} == before
