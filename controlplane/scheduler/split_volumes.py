@@ -4,6 +4,7 @@ services: it would start with an empty volume."""
 from collections.abc import Collection, Iterator
 from itertools import chain
 
+from controlplane.scheduler import older_copies
 from controlplane.state import colocation, last_uses, own_copies, taken_over
 from controlplane.state.other_apps import OtherApps
 from controlplane.state.tables import State, Task
@@ -32,7 +33,8 @@ def why_it_waits(state: State, task: Task, home: NodeName | None, others: OtherA
         return f"its own copy of {data.words} is on {node}, not on {home}. Use {remedy}"
     for mount, node in others.missing_at(task.replica, spec, home):
         return _would_be_empty(f"volume {mount.source}", home, node, remedy_for(mount))
-    return _why_left_data_is_missing(state, task, home) if state.left_on else ""
+    why = _why_left_data_is_missing(state, task, home) if state.left_on else ""
+    return why or older_copies.why_it_waits(state, task.replica, spec, home)
 
 
 def _why_left_data_is_missing(state: State, task: Task, home: NodeName) -> str:

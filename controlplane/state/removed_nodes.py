@@ -9,7 +9,7 @@ from dataclasses import replace
 from itertools import takewhile
 from typing import Final
 
-from controlplane.state.last_uses import LAST_USES_RULES, OF, named
+from controlplane.state.last_uses import LAST_USES_RULES, OF, Data, named
 from controlplane.state.left_data import FOLDERS, WHOLE_SERVICE, nodes_with
 from controlplane.state.record_limits import newest_left
 from controlplane.state.rows import RemovedNode
@@ -54,9 +54,13 @@ def outdated(state: State, key: ReplicaKey, nodes: Sequence[NodeName]) -> Iterat
     """Those that have joined again without the record of an explicitly named volume of the replica,
     which was left on another node."""
     for data in named(key, state.services[key.owner].spec.task):
-        holders = nodes_with(state, _on_disk(data.key))
-        if holders and data.key not in state.used_on:
+        if holders := left_under_other_key(state, data):
             yield from (name for name in nodes if name in state.forgotten and name not in holders)
+
+
+def left_under_other_key(state: State, data: Data) -> list[NodeName]:
+    """Where an explicitly named volume was left, if it has no last use under this key."""
+    return [] if data.key in state.used_on else nodes_with(state, _on_disk(data.key))
 
 
 def with_records(state: State, node: Node) -> Node:

@@ -35,6 +35,7 @@ SHOP = AppKey("default", "shop")
 MOUNTS = {
     "x": a_volume("x", "/x"),
     "y": a_volume("y", "/y"),
+    "z": a_volume("z", "/x"),
     "n": replace(a_volume("n", "/n"), volume=VolumeSpec(name="n", outside_name="pg")),
     "m": replace(a_volume("m", "/n"), volume=VolumeSpec(name="m", outside_name="pg")),
     "e": replace(a_volume("e", "/e"), volume=VolumeSpec(name="e", external=True)),

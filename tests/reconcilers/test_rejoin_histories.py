@@ -20,6 +20,7 @@ def test_they_do_no_harm(seed, monkeypatch) -> None:
     "steps",
     [
         "apply db:n:1, forget, apply db:m:1, join, undo",
+        "apply db:nx:1, forget, apply db:m:1, wait, join, undo, wait",
         "apply db:n:1, down, forget, apply db:m:1, join, apply db:n:1",
         "apply db:m:2, forget, apply db:n:2, join, apply db:m:2",
         "apply db:n:1, switch, forget, apply db:n:1, join, switch, apply db:n:1",
@@ -63,3 +64,33 @@ def test_a_further_replica_keeps_its_records_while_the_first_one_runs() -> None:
     before = {name: node.left for name, node in fleet.toy.state.nodes.items()}
     fleet.play(["forget 2", "join"])
     assert {name: node.left for name, node in fleet.toy.state.nodes.items()} == before
+
+
+SPLIT = [
+    ("bx", "forget, apply db:b:1, wait, join"),
+    ("bx", "down, forget, apply db:b:1, join"),
+    ("bx", "down, forget, apply db:b:1, down, join"),
+    ("xn", "down, forget, apply db:n:1, down, join"),
+    ("xy", "down, forget, apply db:y:1, down, join"),
+    ("x@", "down, forget, apply db:@:1, down, join"),
+]
+
+
+@pytest.mark.parametrize(("volumes", "between"), SPLIT)
+@pytest.mark.parametrize("key", ["", "z"])
+def test_a_further_volume_does_not_lead_back_to_older_data(volumes, between, key) -> None:
+    whole = f"apply db:{volumes}:1"
+    fleet = Fleet().play([whole, *between.split(", ")])
+    running = fleet.toy.living()
+    fleet.play([whole])
+    assert ([one for one in fleet.toy.living() if "RUNNING" in one], fleet.wrong) == (running, [])
+    fleet.play(["wait", whole.replace("x", key), "wait"])
+    assert (fleet.toy.release()[1], fleet.waiting(), fleet.wrong) == (DONE, [], [])
+
+
+@pytest.mark.parametrize(("volumes", "between"), SPLIT[:3])
+def test_a_constraint_chooses_the_older_data(volumes, between) -> None:
+    fleet = Fleet().play([f"apply db:{volumes}:1", *between.split(", ")])
+    fleet.toy.apply_app(on("n4", service(f"db:{volumes}:1")))
+    fleet.play(["wait", f"apply db:{volumes}:1", "wait"])
+    assert (fleet.toy.where("db/1"), fleet.toy.release()[1]) == (["n4"], DONE)
