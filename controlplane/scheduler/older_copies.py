@@ -12,9 +12,9 @@ from orb.spec import TaskSpec
 
 def why_it_waits(state: State, key: ReplicaKey, spec: TaskSpec, home: NodeName) -> str:
     """Which data is newer on another node than at *home*, and what helps; empty if none is."""
-    if home not in state.forgotten or key not in state.replicas:
-        return ""
-    nodes = {one: last_uses.nodes_of_volume(state, key, spec, one) for one in spec.local_volumes}
+    own = last_uses.named(key, spec)
+    back = (data.name for data in own if removed_nodes.not_resumed(state, key, data))
+    nodes = {one: last_uses.nodes_of_volume(state, key, spec, one) for one in back}
     volumes = ", ".join(volume for volume, there in nodes.items() if home in there)
     for what, node in _last_used(state, key, spec) if volumes else ():
         if node != home and Suitability(state.nodes).suits(spec.placement, node):

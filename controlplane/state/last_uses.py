@@ -59,7 +59,7 @@ def note(state: State, task: Task, folders: Sequence[str] | None) -> None:
         _drop(state, [_unnamed_key(key, folder) for folder in folders or ()])
         _note_number(state, task, has_unnamed=bool(folders))
         return
-    uses = [Use(key=data.key) for data in named(key, spec)]
+    uses = [_use_by(state, task, data) for data in named(key, spec)]
     copies = [own_key(use.key, key.service) for use in uses]
     uses += [Use(key=one) for one in copies if one in state.used_on]  # they follow the replica
     nameless: list[Use] = []
@@ -73,6 +73,11 @@ def note(state: State, task: Task, folders: Sequence[str] | None) -> None:
         nameless = [use for use in nameless if node_with(state, use.key) not in {None, home}]
     if uses or nameless:
         record(state, task.node, (*uses, *nameless))
+
+
+def _use_by(state: State, task: Task, data: Data) -> Use:
+    node, use = state.used_on.get(data.key, (None, None))
+    return use.resumed(task.replica.service) if use and node == task.node else Use(key=data.key)
 
 
 def note_numbers(state: State, service: Service) -> None:

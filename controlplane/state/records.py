@@ -1,6 +1,6 @@
 """Records of the state that commands contain too: tasks, rollout progress, stored secrets."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import IntEnum
 
 from orb.ids import Millis, NodeName, ReplicaKey, TaskId
@@ -159,6 +159,15 @@ class Use:
     """That image."""
     folders: tuple[str, ...] = ()
     """The folders of its volumes."""
+    resumed_by: tuple[str, ...] | None = None
+    """The services that have used the volume since its removed node joined again; None if this
+    record was never set aside (controlplane.state.removed_nodes)."""
+
+    def resumed(self, service: str) -> "Use":
+        """This record once the service has used the volume again."""
+        if self.resumed_by is None or service in self.resumed_by:
+            return self
+        return replace(self, resumed_by=(*self.resumed_by, service))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

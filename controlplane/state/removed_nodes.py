@@ -9,7 +9,7 @@ from dataclasses import replace
 from itertools import takewhile
 from typing import Final
 
-from controlplane.state.last_uses import LAST_USES_RULES, OF, Data, named
+from controlplane.state.last_uses import LAST_USES_RULES, OF, Data, former_number, named
 from controlplane.state.left_data import FOLDERS, WHOLE_SERVICE, nodes_with
 from controlplane.state.record_limits import newest_left
 from controlplane.state.rows import RemovedNode
@@ -52,10 +52,18 @@ def awaited_by(state: State, task: Task) -> NodeName | None:
 
 def outdated(state: State, key: ReplicaKey, nodes: Sequence[NodeName]) -> Iterator[NodeName]:
     """Those that have joined again without the record of an explicitly named volume of the replica,
-    which was left on another node."""
+    which was left on another node. A global service leaves no such record in any case."""
+    back = (state.nodes[name] for name in nodes if name in state.forgotten)
+    names = [node.name for node in back if former_number(node, key.owner) is None]
     for data in named(key, state.services[key.owner].spec.task):
         if holders := left_under_other_key(state, data):
-            yield from (name for name in nodes if name in state.forgotten and name not in holders)
+            yield from (name for name in names if name not in holders)
+
+
+def not_resumed(state: State, key: ReplicaKey, data: Data) -> bool:
+    """Whether the volume has come back with a removed node, and the replica has not used it yet."""
+    _, use = state.used_on.get(data.key, (None, None))
+    return use is not None and use.resumed_by is not None and key.service not in use.resumed_by
 
 
 def left_under_other_key(state: State, data: Data) -> list[NodeName]:
@@ -87,7 +95,7 @@ def with_records(state: State, node: Node) -> Node:
             return not _has_moved(state, record, node.name)
         return record.partition("/")[0] not in deleted
 
-    uses = tuple(use for use in old.used if holds(use.key))
+    uses = tuple(replace(use, resumed_by=()) for use in old.used if holds(use.key))
     # Other keys and apps find an explicit name only in `left`, which got no records meanwhile.
     names = (name for use in uses if (name := _on_disk(use.key)))
     records = dict.fromkeys((*old.left, *names))

@@ -2,7 +2,7 @@
 
 A history is a list of steps such as `apply db:xy:2 api:x:1`, `forget`, `join`. A service has a
 name, a letter for each of its MOUNTS, and a number of replicas or `g` for global. `#` stands for an
-image that declares a volume, and `!` for one that cannot be pulled.
+image that declares a volume, and `!` for one that cannot be pulled. `db:x:1:n2` must run on n2.
 """
 
 from dataclasses import dataclass, field, replace
@@ -27,11 +27,13 @@ from orb.work import NodeFacts, Report
 from tests.factories import a_service_spec, a_volume, an_app_spec
 from tests.reconcilers.test_database_folders import FILES
 from tests.reconcilers.test_joiners import Real
+from tests.reconcilers.test_left_folders import on
 from tests.reconcilers.test_renamed_nodes import silence
 from tests.reconcilers.test_shared_folders import STOP_FIRST
 from tests.reconcilers.volume_histories import ANONYMOUS
 
 SHOP = AppKey("default", "shop")
+ON_FILE_SERVER = replace(FILES, source="/nfs/uploads", target="/uploads")
 MOUNTS = {
     "x": a_volume("x", "/x"),
     "y": a_volume("y", "/y"),
@@ -41,16 +43,18 @@ MOUNTS = {
     "e": replace(a_volume("e", "/e"), volume=VolumeSpec(name="e", external=True)),
     "@": ANONYMOUS,
     "b": FILES,
+    "f": ON_FILE_SERVER,
 }
 FAMILIES = ("x xy y", "x x", "n m nx", "e ex", "@ @x x", "# #x", "b b", "b bx", "@ @b", "@ #@")
 
 
 def service(words: str) -> ServiceSpec:
-    name, letters, count = words.split(":")
+    name, letters, count, *nodes = words.split(":")
     image = ("postgres" if "b" in letters else "db") + ":with-volume" * ("#" in letters)
     image = "missing" if "!" in letters else image
     mounts = tuple(MOUNTS[one] for one in letters if one in MOUNTS)
     spec = a_service_spec(name, image=image, mounts=mounts, update=STOP_FIRST, replicas=1)
+    spec = on(nodes[0], spec) if nodes else spec
     return replace(spec, mode=Mode.GLOBAL) if count == "g" else replace(spec, replicas=int(count))
 
 
@@ -110,6 +114,12 @@ class Fleet:
             silence(self.toy, nodes[-1])
             self.toy.apply_all([RemoveNode(node=nodes[-1])] * self.forgets)
 
+    def _reinstall(self) -> None:
+        """Remove each node, and let it join again at once."""
+        for node in [*self.toy.state.nodes.values()]:
+            silence(self.toy, node.name)
+            self.toy.apply_all([RemoveNode(node=node.name), RegisterNode(facts=node.facts)])
+
     def _join(self, how: str = "") -> None:
         if not self.away:
             return
@@ -135,7 +145,7 @@ class Fleet:
         folders = ("/data",) * (ANONYMOUS in mounts)
         folders += ("/image",) * ("with-volume" in told.spec.container.image)
         unnamed = [a_volume(nameless(task.replica, folder)) for folder in folders]
-        for mount in (*(one for one in mounts if one.source), *unnamed):
+        for mount in (*(one for one in mounts if one.source and one != ON_FILE_SERVER), *unnamed):
             self._write(task, mount)
         running = Report(task=task.id, state=TaskState.RUNNING, ready=True, keeps=folders)
         return replace(running, made_paths=lacks, starts_empty=bool(lacks))

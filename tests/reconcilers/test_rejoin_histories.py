@@ -5,6 +5,7 @@ import pytest
 from controlplane.state import snapshots
 from tests.reconcilers.rejoin_histories import Fleet, history, service
 from tests.reconcilers.test_left_folders import DONE, on
+from tests.reconcilers.test_renamed_nodes import rename
 
 
 @pytest.mark.parametrize("seed", [*range(12), 335, 1487, 1506, 3249])
@@ -94,3 +95,33 @@ def test_a_constraint_chooses_the_older_data(volumes, between) -> None:
     fleet.toy.apply_app(on("n4", service(f"db:{volumes}:1")))
     fleet.play(["wait", f"apply db:{volumes}:1", "wait"])
     assert (fleet.toy.where("db/1"), fleet.toy.release()[1]) == (["n4"], DONE)
+
+
+@pytest.mark.parametrize("start", ["reinstall, apply db:fx:1", "apply db:fx:1, forget, join"])
+@pytest.mark.parametrize(
+    "then",
+    [
+        "apply db:fy:1:n2, undo",
+        "apply db:fy:1:n2 api:!:1, wait",
+        "apply db:f:1:n2, down, apply db:fx:1",
+    ],
+)
+def test_a_removal_does_not_count_once_the_replica_has_used_its_volume(start, then) -> None:
+    toy = Fleet().play(f"{start}, {then}, wait".split(", ")).toy
+    assert (toy.where("db/1"), toy.release()[1]) == (["n1"], DONE)
+
+
+def test_another_user_of_the_volume_does_not_open_the_way_to_older_data() -> None:
+    steps = "apply db:bx:1, down, forget, apply db:b:1, join, apply db:b:1 api:x:1"
+    assert Fleet().play([*steps.split(", "), "apply db:bx:1 api:x:1", "wait"]).wrong == []
+
+
+def test_a_new_name_of_the_node_does_not_open_the_way_to_older_data() -> None:
+    fleet = Fleet().play(["apply db:fx:1", "down", "forget", "apply db:f:1", "join"])
+    rename(fleet.toy, "n1", "store")
+    assert "store" not in fleet.play(["apply db:fx:1"]).toy.where("db/1")
+
+
+def test_a_reinstalled_node_has_the_newest_data_of_a_global_service() -> None:
+    steps = "reinstall, apply db:n:1:n2, switch, apply db:n:g:n3, down, apply db:n:1"
+    assert Fleet().play(steps.split(", ")).toy.where("db/1") == ["n3"]
