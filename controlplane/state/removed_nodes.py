@@ -81,7 +81,8 @@ def with_records(state: State, node: Node) -> Node:
     old = state.removed_nodes.pop(node.name)
     if not _has_same_disk(old.facts, node.facts):
         return node
-    used = {key for other in others for use in other.used for key in _spellings(use.key)}
+    used = {use.key for other in others for use in other.used}
+    used.update([key for one in used if _NAMED in one for key in _spellings(one)])
     copies = _other_copies(state, old, others)
     newer = {name for _, name in copies.difference(old.other_copies)}
     used.update(key for one in _records(old) if _on_disk(one) in newer for key in _spellings(one))
@@ -120,17 +121,23 @@ def _other_copies(
 ) -> set[tuple[NodeName, str]]:
     """Where else its data is that any service of any app can go on with."""
     names = {*map(_on_disk, _records(node))} - {""}
-    copies = _copies(state, others) if names else ()
+    places = {one.partition(" ")[2] for one in _records(node) if _on_disk(one)}
+    copies = _copies(state, others, places) if names else ()
     return {(there, name) for there, name in copies if name in names and there != node.facts.name}
 
 
-def _copies(state: State, nodes: Iterable[Node | RemovedNode]) -> Iterator[tuple[NodeName, str]]:
-    """All such data. Unused folders have no number, and count for the first replica."""
+def _copies(
+    state: State, nodes: Iterable[Node | RemovedNode], places: set[str]
+) -> Iterator[tuple[NodeName, str]]:
+    """Such data in these folders and names. Unused folders count for the first replica."""
     for node in nodes:
-        yield from ((node.facts.name, _on_disk(one)) for one in _records(node))
-        yield from ((node.facts.name, f"{one.path}/1") for one in node.unused_folders)
+        for one in _records(node):
+            if " " in one and one.partition(" ")[2] in places:
+                yield node.facts.name, _on_disk(one)
+        for folder in node.unused_folders:
+            yield node.facts.name, f"{folder.path}/1"
     for key, replica in state.replicas.items():
-        if replica.bound is not None:
+        if replica.bound is not None and not places.isdisjoint(replica.local_paths):
             yield from ((replica.bound, f"{path}/{key.number}") for path in replica.local_paths)
 
 
