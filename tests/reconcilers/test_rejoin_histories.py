@@ -1,5 +1,7 @@
 """The records that a removed node gets back lead no replica to older data."""
 
+from dataclasses import replace
+
 import pytest
 
 from controlplane.state import snapshots
@@ -8,13 +10,12 @@ from tests.reconcilers.test_left_folders import DONE, on
 from tests.reconcilers.test_renamed_nodes import rename
 
 
-@pytest.mark.parametrize("seed", [*range(12), 335, 1487, 1506, 3249])
-def test_they_do_no_harm(seed, monkeypatch) -> None:
-    """Some histories go wrong anyway, as when a global service has had a copy on each node."""
-    steps = history(seed)
-    if Fleet().play(steps).wrong and not Fleet(forgets=False).play(steps).wrong:
-        monkeypatch.setattr("controlplane.state.removed_nodes.REMOVED_MAX", 0)
-        assert Fleet().play(steps).wrong, steps
+@pytest.mark.parametrize("seed", [*range(1, 13), 36, 335, 1487, 1506, 3249])
+def test_they_do_no_harm(seed) -> None:
+    """Not for every seed: in 0, both the app and the service of a bound folder get new names."""
+    fleet = Fleet().play(steps := history(seed))
+    assert (fleet.wrong, fleet.waiting()) == ([], []), steps
+    assert fleet.toy.living()
 
 
 @pytest.mark.parametrize(
@@ -125,3 +126,24 @@ def test_a_new_name_of_the_node_does_not_open_the_way_to_older_data() -> None:
 def test_a_reinstalled_node_has_the_newest_data_of_a_global_service() -> None:
     steps = "reinstall, apply db:n:1:n2, switch, apply db:n:g:n3, down, apply db:n:1"
     assert Fleet().play(steps.split(", ")).toy.where("db/1") == ["n3"]
+
+
+def test_older_rules_keep_no_records() -> None:
+    fleet = Fleet()
+    fleet.toy.state.rules = 2
+    assert fleet.play(["apply db:x:1", "down"]).toy.state.nodes["n1"].left
+    assert fleet.play(["forget", "join"]).toy.state.nodes["n1"].left == ()
+
+
+@pytest.mark.parametrize(("machine", "is_same"), [("1-", True), ("1-2", False)])
+def test_unused_folders_return_with_the_same_disk(machine, is_same) -> None:
+    fleet = Fleet().play(["apply db:b:1", "apply web::1", "wait"])
+    before = fleet.toy.state.nodes["n4"].unused_folders
+    fleet.away = [replace(one, machine=machine) for one in fleet.play(["forget"]).away]
+    assert before
+    assert fleet.play(["join"]).toy.state.nodes["n4"].unused_folders == (before if is_same else ())
+
+
+def test_a_replica_that_has_other_folders_elsewhere_gets_no_record() -> None:
+    fleet = Fleet().play(["apply db:b:1", "down", "forget", "apply db:f:1", "join"])
+    assert fleet.toy.state.nodes["n4"].left == ()
