@@ -174,5 +174,7 @@ def _why(seen: Container) -> str:
         return "killed: it used more memory than its limit"
     signal = SIGNAL_NAMES.get(code - EXIT_SIGNAL_BASE)
     text = f"exited with {code} ({signal})" if signal else f"exited with {code}"
-    text += ", because something outside of Orb stopped it" if seen.stopped else ""
+    if seen.stopped:  # also assumed of a program that has failed while the engine did not run
+        because = "because" if signal in {"SIGINT", "SIGKILL", "SIGTERM"} else "perhaps because"
+        text += f", {because} something outside of Orb stopped it"
     return f"{text}: {seen.error}" if seen.error else text

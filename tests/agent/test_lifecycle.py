@@ -62,6 +62,13 @@ def test_the_phase_follows_from_the_last_report_and_from_what_is_there() -> None
     assert phase_of(TaskState.RUNNING, None, prepared=True) is Phase.VANISHED
 
 
+def test_a_failure_while_the_engine_was_away_is_not_blamed_on_a_stop_for_certain() -> None:
+    for code in (3, 139):
+        _, why = ending(Desired.RUN, seen(running=False, exit_code=code, stopped=True), "")
+
+        assert why.endswith(", perhaps because something outside of Orb stopped it")
+
+
 def test_an_end_says_why() -> None:
     run, failed = Desired.RUN, TaskState.FAILED
 
