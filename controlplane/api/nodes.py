@@ -200,11 +200,10 @@ def obstacles(look: Look, node: Node) -> Iterator[str]:
     movable = [task for task in tasks if task not in tied]
     waits = _without_node(look, node, movable)
     if bound := [*(task.replica for task in tied), *needed]:
-        names = listed([key.name for key in bound])
-        yield f"the volumes of {names} lie there{_way_out(look, node, bound)}"
-    if spare := [key.name for key in returning if _is_spare(look.state, key)]:
+        yield f"the volumes of {_replicas(bound)} lie there{_way_out(look, node, bound)}"
+    if spare := [key for key in returning if _is_spare(look.state, key)]:
         yield (
-            f"the volumes of {listed(spare)} lie there. Autoscaling has removed these replicas, "
+            f"the volumes of {_replicas(spare)} lie there. Autoscaling has removed these replicas, "
             "and starts them there again under load unless you lower its `max`; with named "
             "volumes they wait for the node also after `orbctl forget`"
         )
@@ -230,7 +229,7 @@ def obstacles(look: Look, node: Node) -> Iterator[str]:
     if movable and not any(other.schedulable for other in look.state.nodes.values()):
         yield f"no node takes {_names(movable)}"
     elif waits:
-        yield f"no other node takes {listed(list(waits))}: {next(iter(waits.values()))}"
+        yield f"no other node takes {_replicas(list(waits))}: {next(iter(waits.values()))}"
 
 
 def _failed_elsewhere(look: Look, node: Node) -> Iterator[str]:
@@ -303,13 +302,13 @@ def _scaling(look: Look, counts: Mapping[ServiceKey, int]) -> str:
     return " and ".join(f"`{command}`" for command in words.values())
 
 
-def _without_node(look: Look, node: Node, movable: Sequence[Task]) -> dict[str, str]:
+def _without_node(look: Look, node: Node, movable: Sequence[Task]) -> dict[ReplicaKey, str]:
     """Why no other node takes replicas. A sidecar that waits for a moving container is left out."""
     moving = {one.replica for one in _arrivals(look, node)}
     moving |= {task.replica for task in look.state.tasks_at(node.name) if not task.wanted}
     waiting = _waiting(look, movable) if movable else ()
     return {
-        key.name: why
+        key: why
         for key, why in (*waiting, *_stopped_in_vain(look, node))
         if moving.isdisjoint(colocation.leaders(look.state, key))
     }
@@ -337,7 +336,17 @@ def _why_it_waits(look: Look, key: ReplicaKey) -> str:
 
 
 def _names(tasks: Sequence[Task]) -> str:
-    return listed([task.replica.name for task in tasks])
+    return _replicas([task.replica for task in tasks])
+
+
+def _replicas(keys: Sequence[ReplicaKey]) -> str:
+    """Their names, with app and environment for those that have the same one."""
+    counts = Counter(key.name for key in set(keys))
+    names = []
+    for key in keys:
+        where = "" if key.environment == DEFAULT_ENVIRONMENT else f" in {key.environment}"
+        names.append(f"{key.app}.{key.name}{where}" if counts[key.name] > 1 else key.name)
+    return listed(names)
 
 
 def listed(names: list[str]) -> str:

@@ -102,6 +102,21 @@ def test_a_drain_names_a_further_replica_that_autoscaling_may_add_again(
     assert [one for one in told if one.startswith("n1")] == ([expected] if is_named else [])
 
 
+def test_a_drain_tells_replicas_of_the_same_name_apart() -> None:
+    service, replica = a_service("db", spec=ASLEEP), a_replica("db/1", home="n1")
+    state = a_state_with(
+        service,
+        replica,
+        replace(service, key=service.key._replace(app="wiki")),
+        replace(replica, key=replica.key._replace(app="wiki")),
+        a_node("n1", availability=Availability.DRAINING),
+    )
+
+    (node,) = nodes(a_look(state), Filter())
+
+    assert node.obstacles[0].startswith("the volumes of shop.db/1, wiki.db/1 lie there")
+
+
 BUILT = "sha256:" + "ab" * 32
 
 
