@@ -35,7 +35,8 @@ def rename(state: State, stamp: Stamp, command: RenameNode) -> Answer:
     renamed = _with_name(state.nodes[old], new)
     indexes.drop_node(state, old)
     indexes.put_node(state, renamed)
-    state.removed_nodes.pop(new, None)
+    for name in (old, new):
+        state.removed_nodes.pop(name, None)
     _rename_in_records(state, {old: new, new: NodeName(f"{new}{REMOVED}")})
     forgotten.note_node(state, node)
     what = f"{old} was renamed to {new} by wish of {stamp.author}"

@@ -55,7 +55,7 @@ def register(state: State, stamp: Stamp, command: RegisterNode) -> Answer:
     )
     if node == old:
         return Applied(changed=False)
-    indexes.put_node(state, node)
+    indexes.put_node(state, removed_nodes.with_records(state, node))
     if back:
         _note_return(state, old, stamp.now)
         _record(state, stamp, "node.ready", node.name, "is back")

@@ -177,3 +177,4 @@ class UnusedFolder:
     environment: str
     app: str
     path: str
+    """Or the `Use.key` of a volume that another node has replaced while this one was removed."""

@@ -9,9 +9,11 @@ from dataclasses import replace
 from itertools import takewhile
 from typing import Final
 
-from controlplane.state.last_uses import LAST_USES_RULES, OF, Data, former_number, named
+from controlplane.state import unused_folders
+from controlplane.state.last_uses import LAST_USES_RULES, OF, Data, former_number, named, node_with
 from controlplane.state.left_data import FOLDERS, WHOLE_SERVICE, nodes_with
-from controlplane.state.record_limits import newest_left
+from controlplane.state.record_limits import LEFT_MAX, newest_left
+from controlplane.state.records import UnusedFolder
 from controlplane.state.rows import RemovedNode
 from controlplane.state.tables import Node, State, Task
 from orb.ids import NodeName, ReplicaKey, ServiceKey
@@ -24,8 +26,13 @@ _NAMED: Final = " name:"
 
 def keep(state: State, node: Node) -> None:
     """Keep the records of a node that is removed."""
-    if state.rules < LAST_USES_RULES or not (node.left or node.used or node.unused_folders):
+    if state.rules < LAST_USES_RULES:
         return
+    unused_folders.note_given_up(state, node.name)
+    node = state.nodes[node.name]
+    if not (node.left or node.used or node.unused_folders):
+        return
+    state.removed_nodes.pop(node.name, None)
     state.removed_nodes[node.name] = RemovedNode(
         facts=node.facts,
         left=node.left,
@@ -44,7 +51,9 @@ def awaited_by(state: State, task: Task) -> NodeName | None:
     if any(key in state.used_on for key in keys):
         return None
     for one in reversed(state.tasks_in(task.replica)):
-        old = state.removed_nodes.get(one.node) if one.node else None
+        old = (
+            state.removed_nodes.get(one.node) if one.node and one.node not in state.nodes else None
+        )
         if old is not None and any(use.key in keys for use in old.used):
             return one.node
     return None
@@ -72,15 +81,15 @@ def left_under_other_key(state: State, data: Data) -> list[NodeName]:
 
 
 def with_records(state: State, node: Node) -> Node:
-    """A node that joins, with those records from before its removal that still hold."""
-    if node.name not in state.removed_nodes:
+    """A node that registers, with those records from before its removal that still hold. They stay
+    aside while it lacks the data: its disk may be mounted later."""
+    old = state.removed_nodes.get(node.name)
+    if old is None or not _has_same_disk(old.facts, node.facts, is_late=node.name in state.nodes):
         return node
     later = takewhile(lambda name: name != node.name, reversed(state.removed_nodes))
     others: list[Node | RemovedNode] = [state.removed_nodes[name] for name in later]
     others += state.nodes.values()
-    old = state.removed_nodes.pop(node.name)
-    if not _has_same_disk(old.facts, node.facts):
-        return node
+    del state.removed_nodes[node.name]
     used = {use.key for other in others for use in other.used}
     used.update([key for one in used if _NAMED in one for key in _spellings(one)])
     copies = _other_copies(state, old, others)
@@ -101,12 +110,24 @@ def with_records(state: State, node: Node) -> Node:
     names = (name for use in uses if (name := _on_disk(use.key)))
     records = dict.fromkeys((*old.left, *names))
     kept = [one for one in records if _subject(one) not in left and holds(one)]
+    replaced = _replaced(state, old, deleted)
+    unused = dict.fromkeys((*replaced, *old.unused_folders, *node.unused_folders))
     return replace(
         node,
-        left=newest_left(state, _without_lone_lists(kept)),
-        used=uses,
-        unused_folders=old.unused_folders,
+        left=newest_left(state, (*_without_lone_lists(kept), *node.left)),
+        used=(*uses, *node.used),
+        unused_folders=tuple(unused)[-LEFT_MAX:],
     )
+
+
+def _replaced(state: State, old: RemovedNode, deleted: set[str]) -> Iterator[UnusedFolder]:
+    """Its volumes that another node has created anew, so that warnings still name them."""
+    for use in old.used:
+        is_replaced = node_with(state, use.key) not in {None, old.facts.name}
+        is_volume = not _is_of_replica(use.key) or " /" in use.key
+        if is_replaced and is_volume and use.key.partition("/")[0] not in deleted:
+            environment, app, _ = use.key.split(".", 2)
+            yield UnusedFolder(environment=environment, app=app, path=use.key)
 
 
 def _without_lone_lists(records: list[str]) -> tuple[str, ...]:
@@ -155,11 +176,13 @@ def _on_disk(record: str) -> str:
     return found.replace(" ", "") if name.startswith("name:") and OF not in name else ""
 
 
-def _has_same_disk(old: NodeFacts, new: NodeFacts) -> bool:
-    """Whether it still has one of its volumes; if it had none, the data folder of its agent."""
-    if old.volumes:
+def _has_same_disk(old: NodeFacts, new: NodeFacts, *, is_late: bool) -> bool:
+    """Whether it still has one of its volumes; if it had none, the data folder of its agent. Once
+    it has joined, it needs all of these: its tasks may have created volumes of the same names."""
+    if old.volumes and not is_late:
         return not {*old.volumes}.isdisjoint(new.volumes)
-    return old.machine.partition("-")[2] == new.machine.partition("-")[2]
+    has_folder = old.machine.partition("-")[2] == new.machine.partition("-")[2]
+    return has_folder and {*old.volumes} <= {*new.volumes}
 
 
 def _spellings(key: str) -> Iterator[str]:

@@ -32,6 +32,13 @@ def note_deleted(state: State, replicas: Iterable[Replica]) -> None:
             _add(state, service.key.owner, _of_replicas(state, [replica], paths))
 
 
+def note_given_up(state: State, node: NodeName) -> None:
+    """Record the folders on a node that is removed: their replicas may start empty elsewhere."""
+    note_deleted(
+        state, [one for one in state.replicas.values() if (one.returns_to or one.bound) == node]
+    )
+
+
 def note_changed(state: State, app: AppKey, before: Iterable[Service]) -> None:
     """Record the folders that services no longer bind, and forget those that are back in use."""
     has = _copies_of(state, app, state.services_of_app.get(app, ()))

@@ -4,9 +4,11 @@ from dataclasses import replace
 
 import pytest
 
+from controlplane.api.idle_data import with_former_data
 from controlplane.state import snapshots
 from controlplane.state.commands import RegisterNode, RemoveNode
 from orb.lifecycle import Availability
+from tests.reconcilers.rejoin_histories import SHOP, Fleet
 from tests.reconcilers.test_database_folders import db, prepared
 from tests.reconcilers.test_left_folders import DONE, down
 from tests.reconcilers.test_renamed_nodes import rename, silence
@@ -100,6 +102,43 @@ def test_an_empty_machine_with_that_name_attracts_nothing(volumes) -> None:
     toy.set_availability("n2", Availability.CORDONED)
     disks.release(40, db=Version(volumes))
     assert toy.where("db/1") == ["n1"]
+
+
+@pytest.mark.parametrize("volumes", ["x", "@"])
+def test_the_records_wait_for_a_disk_that_is_mounted_late(volumes) -> None:
+    disks, toy = with_data_on_n2(volumes)
+    disks.release(20)
+    facts = forget(toy, "n2")
+    toy.do(RegisterNode(facts=replace(facts, volumes=())))
+    toy.do(RegisterNode(facts=facts))
+    disks.release(40, db=Version(f"{volumes}y"))
+    assert (toy.where("db/1"), disks.empty_starts, toy.state.removed_nodes) == (["n2"], [], {})
+
+
+@pytest.mark.parametrize("other", [{"machine": "0-1"}, {"volumes": ("default.shop.x",)}])
+def test_volumes_that_an_empty_machine_creates_do_not_bring_them_back(other) -> None:
+    disks, toy = with_data_on_n2("xy")
+    disks.release(20)
+    facts = replace(forget(toy, "n2"), **other)
+    toy.do(RegisterNode(facts=replace(facts, volumes=())))
+    toy.do(RegisterNode(facts=facts))
+    assert toy.state.nodes["n2"].left == ()
+
+
+@pytest.mark.parametrize(
+    ("steps", "apps"),
+    [
+        ("apply db:b:1, forget, wait", [SHOP]),
+        ("apply db:@:1, forget, wait", [SHOP]),
+        ("apply db:x:1, forget, down, apply db:x:1", [SHOP]),
+        ("apply db:bx:1, forget, wait", []),
+    ],
+)
+def test_a_drain_names_the_data_that_a_service_has_left_meanwhile(steps, apps) -> None:
+    fleet = Fleet().play(steps.split(", "))
+    name, state = fleet.away[0].name, fleet.toy.state
+    fleet.play(["join", "wait"]).toy.set_availability(name, Availability.DRAINING)
+    assert with_former_data(state, state.nodes[name]) == apps
 
 
 def test_a_volume_that_was_deleted_meanwhile_has_no_record() -> None:
