@@ -8,15 +8,17 @@ from collections.abc import Iterable, Iterator, Sequence
 from collections.abc import Set as AbstractSet
 from dataclasses import replace
 
-from controlplane.state import bound_paths, indexes
+from controlplane.state import bound_paths, indexes, last_uses
 from controlplane.state.left_data import (
     FOLDERS,
     WHOLE_SERVICE,
+    copies_of_app,
     folders_key,
     folders_left,
     nodes_with,
 )
 from controlplane.state.record_limits import newest_left
+from controlplane.state.records import Use
 from controlplane.state.tables import Replica, Service, State
 from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey
 from orb.spec import TaskSpec
@@ -99,6 +101,17 @@ def begin_again(state: State, service: ServiceKey) -> None:
         if is_made and is_idle and bound_paths.own_node(state, one.key, spec) == one.bound:
             remember_removed(state, [one])
             indexes.put_replica(state, restored(state, replace(one, bound=None)))
+
+
+def keep_numbers(state: State, service: ServiceKey) -> None:
+    """Give each node the number that has left a copy there, as the service returns as global. Only
+    the lowest numbers stay if it becomes replicated again. Earlier global numbers come first."""
+    copies = copies_of_app(state, service.owner) if state.rules >= last_uses.LAST_USES_RULES else ()
+    for key, name, _ in sorted(one for one in copies if one[0].owner == service):
+        use = Use(key=last_uses.number_key(key))
+        has_number = last_uses.former_number(state.nodes[name], service) is not None
+        if not has_number and use.key not in state.used_on:
+            last_uses.record(state, name, [use])
 
 
 def _folders_so_far(state: State, replica: Replica) -> frozenset[str]:

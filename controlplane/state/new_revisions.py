@@ -106,13 +106,17 @@ def put(state: State, stamp: Stamp, made: Release, spec: ServiceSpec, origin: Or
             service = changed(service, rollout=replace(service.rollout, step=step_count(service)))
         indexes.put_service(state, service_addresses.settle(state, service, made.spec))
         replicas.forgive(state, key)
-    if old is not None:
-        _change_nodes(state, key, old.spec, spec)
+    _change_nodes(state, key, old.spec if old else None, spec)
 
 
-def _change_nodes(state: State, key: ServiceKey, old: ServiceSpec, spec: ServiceSpec) -> None:
+def _change_nodes(
+    state: State, key: ServiceKey, old: ServiceSpec | None, spec: ServiceSpec
+) -> None:
     """Correct the nodes that replicas remember, if the mode changes or the service leaves 0."""
-    if old.is_global is not spec.is_global:
+    if old is None:
+        if spec.is_global:
+            left_folders.keep_numbers(state, key)
+    elif old.is_global is not spec.is_global:
         homes.change_homes(state, key)
         last_uses.note_numbers(state, state.services[key])
     elif is_off(old) and not is_off(spec):

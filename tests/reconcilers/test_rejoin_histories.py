@@ -48,6 +48,22 @@ def test_a_database_that_returns_as_global_starts_on_each_node(between) -> None:
     assert (len(fleet.toy.living()), fleet.toy.release()[1]) == (4, DONE)
 
 
+@pytest.mark.parametrize("count", [1, 2])
+@pytest.mark.parametrize("between", ["down", "down, forget, join"])
+def test_a_database_that_was_global_for_a_while_has_its_own_files(between, count) -> None:
+    fleet = Fleet().play([first := f"apply db:b:{count}", "wait"])
+    before = fleet.toy.living()
+    fleet.play([*between.split(", "), "apply db:b:g", "wait", first, "wait"])
+    assert fleet.toy.living() == before
+
+
+def test_nodes_keep_the_numbers_of_a_database_that_was_global_before() -> None:
+    fleet = Fleet().play(["apply db:b:g"])
+    before = fleet.toy.living()
+    fleet.play(["down", "apply db:b:1:n3", "down", "apply db:b:g"])
+    assert fleet.toy.living() == before
+
+
 def test_a_folder_that_another_service_already_had_elsewhere_is_not_newer() -> None:
     fleet = Fleet().play([])
     toy = fleet.toy
