@@ -6,6 +6,7 @@ import pytest
 
 from controlplane.state import snapshots
 from tests.reconcilers.rejoin_histories import Fleet, history, service
+from tests.reconcilers.test_joiners import after_late
 from tests.reconcilers.test_left_folders import DONE, on
 from tests.reconcilers.test_renamed_nodes import rename
 
@@ -163,3 +164,17 @@ def test_unused_folders_return_with_the_same_disk(machine, is_same) -> None:
 def test_a_replica_that_has_other_folders_elsewhere_gets_no_record() -> None:
     fleet = Fleet().play(["apply db:b:1", "down", "forget", "apply db:f:1", "join"])
     assert fleet.toy.state.nodes["n4"].left == ()
+
+
+def test_an_old_version_does_not_wait_for_a_removed_node_with_an_older_copy() -> None:
+    fleet = Fleet().play(["apply db:x:1", "forget"])
+    held_up = after_late(service("db:y:1")), service("late::1:n9")
+    fleet.toy.apply_app(*held_up)
+    assert fleet.play(["wait"]).toy.where("db/1") == ["n2"]
+    fleet.play(["forget"]).toy.apply_app(*held_up)
+    assert fleet.play(["join last"]).toy.where("db/1") == ["n2"]
+
+
+def test_a_node_that_was_never_removed_is_not_outdated_for_lack_of_a_record() -> None:
+    steps = "apply db:n:1:n2, switch, apply pg:n:g:n3, down, apply db:n:1"
+    assert Fleet().play(steps.split(", ")).toy.where("db/1") == ["n3"]
