@@ -237,7 +237,7 @@ class LogReader:
     async def _lines_of(self, reader: _Reader) -> AsyncGenerator[LogLine, None]:
         task = reader.task
         assert task.node is not None, "only tasks with a node are read"  # noqa: S101 - `with_output` chose them
-        if task.node not in self._parts.state.nodes:
+        if task.node not in (await self._reading.look(stale=True)).state.nodes:
             raise _Refused(
                 f"the output of {task.replica.name} was on {task.node}, which is no longer a node "
                 "of this cluster",
