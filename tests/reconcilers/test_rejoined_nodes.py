@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from controlplane.api.idle_data import with_former_data
-from controlplane.state import snapshots
+from controlplane.state import removed_nodes, snapshots
 from controlplane.state.commands import RegisterNode, RemoveNode
 from orb.lifecycle import Availability
 from tests.reconcilers.rejoin_histories import SHOP, Fleet
@@ -175,3 +175,23 @@ def test_a_release_without_the_lost_volume_does_not_start_the_old_version(volume
     disks.release(40, db=Version(volumes))
     assert (toy.living(), disks.empty_starts) == (["db/1@n1 r2 RUNNING"], [])
     assert toy.release()[1] is DONE
+
+
+def test_a_late_disk_keeps_the_records_that_the_node_has_gained() -> None:
+    disks, toy = with_data_on_n2("x")
+    disks.release(20)
+    facts = forget(toy, "n2")
+    toy.do(RegisterNode(facts=replace(facts, volumes=())))
+    disks.release(20, api=Version("y", avoids="n1"))
+    toy.do(RegisterNode(facts=replace(facts, volumes=(*facts.volumes, "default.shop.y"))))
+    used = [use.key for use in toy.state.nodes["n2"].used]
+    assert used == ["default.shop.x/1", "default.shop.y/1"]
+
+
+def test_an_old_version_does_not_wait_for_a_node_that_is_back_without_its_data() -> None:
+    _, toy = with_data_on_n2("x")
+    (task,) = toy.state.tasks_at("n2")
+    facts = forget(toy, "n2")
+    assert removed_nodes.awaited_by(toy.state, task) == "n2"
+    toy.do(RegisterNode(facts=replace(facts, volumes=())))
+    assert removed_nodes.awaited_by(toy.state, task) is None
