@@ -370,31 +370,3 @@ def node_with_volumes(
     app, local = f"{service.environment}.{service.app}", _local(state, spec)
     nodes = [node for name in local for node in nodes_with(state, f"{app}.{name}/{number}")]
     return max(nodes, key=nodes.count, default=None)
-
-
-def change_homes(state: State, service: ServiceKey) -> None:
-    """Update homes when a service becomes global or replicated. A global one keeps one running
-    replica per node, preferably a ready one. A replicated one drops its homes, unless its data is
-    there."""
-    spec = state.services[service].spec
-    found = _where_it_runs(state, service) if spec.is_global else {}
-    keeps = (
-        not spec.is_global
-        and state.rules >= LOCAL_DATA_RULES
-        and has_local_data(state, state.services[service])
-    )
-    for replica in state.replicas_in(service):
-        home = replica.home if keeps else found.get(replica.key)
-        if replica.home != home:
-            indexes.put_replica(state, replace(replica, home=home, home_since=TaskId(0)))
-
-
-def _where_it_runs(state: State, service: ServiceKey) -> dict[ReplicaKey, NodeName]:
-    held = (task for replica in state.replicas_in(service) for task in state.tasks_in(replica.key))
-    tasks = [task for task in held if task.wanted and task.node is not None]
-    homes: dict[ReplicaKey, NodeName] = {}
-    taken: dict[NodeName, None] = {}
-    for task in sorted(tasks, key=lambda task: not task.ready):
-        if task.node is not None and task.node not in taken and task.replica not in homes:
-            homes[task.replica], taken[task.node] = task.node, None
-    return homes

@@ -57,7 +57,7 @@ def note(state: State, task: Task, folders: Sequence[str] | None) -> None:
     key, spec = task.replica, state.spec_of(task)
     if service.spec.is_global:  # it starts on any node, and goes on with the data there
         _drop(state, [_unnamed_key(key, folder) for folder in folders or ()])
-        _note_number(state, task, has_unnamed=bool(folders))
+        note_number(state, task, has_unnamed=bool(folders))
         return
     uses = [_use_by(state, task, data) for data in named(key, spec)]
     copies = [own_key(use.key, key.service) for use in uses]
@@ -80,25 +80,22 @@ def _use_by(state: State, task: Task, data: Data) -> Use:
     return use.resumed(task.replica.service) if use and node == task.node else Use(key=data.key)
 
 
-def note_numbers(state: State, service: Service) -> None:
-    """Record the numbers of a service that has just become global. Its tasks go on running, and
-    their nodes may not report them again."""
-    is_global = service.spec.is_global and state.rules >= LAST_USES_RULES
-    for replica in state.replicas_in(service.key) if is_global else ():
-        for task in state.tasks_in(replica.key):
-            _note_number(state, task, has_unnamed=bool(service.keeps))
-
-
-def _note_number(state: State, task: Task, *, has_unnamed: bool) -> None:
-    """Not for a task without a home there: it is surplus, and the node goes on with another."""
+def note_number(state: State, task: Task, *, has_unnamed: bool) -> None:
+    """Record the number of a global task with data. Not for a task without a home there: it is
+    surplus, and the node goes on with another."""
     spec, replica = state.spec_of(task), state.replicas.get(task.replica)
     is_at_home = replica is not None and replica.home == task.node
     has_data = has_unnamed or spec.named_volumes or database_folders(spec) or writes_mnesia(spec)
     if has_data and is_at_home and task.node in state.nodes:
-        key = number_key(task.replica)
-        if former_number(state.nodes[task.node], task.replica.owner) != task.replica.number:
-            _drop(state, [key])  # it must become the newest, also if the node has had it before
-        record(state, task.node, [Use(key=key)])
+        give_number(state, task.replica, task.node)
+
+
+def give_number(state: State, replica: ReplicaKey, node: NodeName) -> None:
+    """Record the number that a global service has on the node."""
+    key = number_key(replica)
+    if former_number(state.nodes[node], replica.owner) != replica.number:
+        _drop(state, [key])  # it must become the newest, also if the node has had it before
+    record(state, node, [Use(key=key)])
 
 
 def _better_home(state: State, task: Task) -> NodeName | None:

@@ -8,17 +8,15 @@ from collections.abc import Iterable, Iterator, Sequence
 from collections.abc import Set as AbstractSet
 from dataclasses import replace
 
-from controlplane.state import bound_paths, indexes, last_uses
+from controlplane.state import bound_paths, indexes
 from controlplane.state.left_data import (
     FOLDERS,
     WHOLE_SERVICE,
-    copies_of_app,
     folders_key,
     folders_left,
     nodes_with,
 )
 from controlplane.state.record_limits import newest_left
-from controlplane.state.records import Use
 from controlplane.state.tables import Replica, Service, State
 from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey
 from orb.spec import TaskSpec
@@ -31,7 +29,7 @@ def remember(state: State, app: AppKey, services: Sequence[Service]) -> None:
     for name, record in _records(state, services):
         left.setdefault(name, []).append(record)
     prefix = f"{FOLDERS}{app.environment}.{app.app}."
-    valid = tuple(_prefix(one.key) for one in services if not one.spec.is_global)
+    valid = tuple(_prefix(one.key) for one in services)
     present = {folders_key(each.key) for one in services for each in state.replicas_in(one.key)}
     present.update(record.partition(" ")[0] for records in left.values() for record in records)
     older = (word for word in state.left_on if word.startswith(prefix))
@@ -56,7 +54,7 @@ def _of_replica(state: State, replica: Replica) -> Iterator[tuple[NodeName, str]
     """Its own copies. The release that removes it may also take the bind away, and be undone."""
     node, service = bound_paths.node_with_copies(state, replica), state.services[replica.key.owner]
     node = replica.returns_to if replica.returns_to in state.nodes else node
-    if node is not None and node in state.nodes and not service.spec.is_global:
+    if node is not None and node in state.nodes:
         specs = (service.spec.task, *map(state.spec_of, state.tasks_in(replica.key)))
         paths = {path for spec in specs for path in bound_paths.own_paths(state, replica, spec)}
         yield from ((node, f"{folders_key(replica.key)} {path}") for path in sorted(paths))
@@ -101,17 +99,6 @@ def begin_again(state: State, service: ServiceKey) -> None:
         if is_made and is_idle and bound_paths.own_node(state, one.key, spec) == one.bound:
             remember_removed(state, [one])
             indexes.put_replica(state, restored(state, replace(one, bound=None)))
-
-
-def keep_numbers(state: State, service: ServiceKey) -> None:
-    """Give each node the number that has left a copy there, as the service returns as global. Only
-    the lowest numbers stay if it becomes replicated again. Earlier global numbers come first."""
-    copies = copies_of_app(state, service.owner) if state.rules >= last_uses.LAST_USES_RULES else ()
-    for key, name, _ in sorted(one for one in copies if one[0].owner == service):
-        use = Use(key=last_uses.number_key(key))
-        has_number = last_uses.former_number(state.nodes[name], service) is not None
-        if not has_number and use.key not in state.used_on:
-            last_uses.record(state, name, [use])
 
 
 def _folders_so_far(state: State, replica: Replica) -> frozenset[str]:

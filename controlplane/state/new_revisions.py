@@ -4,10 +4,9 @@ from dataclasses import dataclass, replace
 
 from controlplane.state import (
     finishing,
-    homes,
     indexes,
-    last_uses,
     left_folders,
+    modes,
     release_tasks,
     replicas,
     scaling,
@@ -106,20 +105,17 @@ def put(state: State, stamp: Stamp, made: Release, spec: ServiceSpec, origin: Or
             service = changed(service, rollout=replace(service.rollout, step=step_count(service)))
         indexes.put_service(state, service_addresses.settle(state, service, made.spec))
         replicas.forgive(state, key)
-    _change_nodes(state, key, old.spec if old else None, spec)
+    _change_nodes(state, key, old, spec)
 
 
-def _change_nodes(
-    state: State, key: ServiceKey, old: ServiceSpec | None, spec: ServiceSpec
-) -> None:
+def _change_nodes(state: State, key: ServiceKey, old: Service | None, spec: ServiceSpec) -> None:
     """Correct the nodes that replicas remember, if the mode changes or the service leaves 0."""
-    if old is None:
-        if spec.is_global:
-            left_folders.keep_numbers(state, key)
-    elif old.is_global is not spec.is_global:
-        homes.change_homes(state, key)
-        last_uses.note_numbers(state, state.services[key])
-    elif is_off(old) and not is_off(spec):
+    was_global = old is not None and old.spec.is_global
+    if spec.is_global and not was_global:
+        modes.become_global(state, old, state.services[key])
+    elif was_global and not spec.is_global:
+        modes.become_replicated(state, state.services[key])
+    elif old is not None and is_off(old.spec) and not is_off(spec):
         left_folders.begin_again(state, key)
 
 

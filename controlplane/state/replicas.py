@@ -240,7 +240,7 @@ def begin_anew(state: State, old: Service, now: Service) -> None:
     for replica in state.replicas_in(now.key):
         if not old.spec.replicas < replica.key.number <= now.spec.replicas:
             continue
-        _reset(state, replica)
+        reset(state, replica)
 
 
 def start_stopped(state: State, service: Service) -> int:
@@ -255,7 +255,7 @@ def start_stopped(state: State, service: Service) -> int:
         if _has_stopped(state, each) and (is_limited or state.tasks_in(each.key)[-1].abandoned)
     ]
     for replica in stopped:
-        _reset(state, replica)
+        reset(state, replica)
     return len(stopped)
 
 
@@ -276,7 +276,7 @@ def _has_stopped(state: State, replica: Replica) -> bool:
     return bool(by_itself) and all(_counts_as_failure(state, task) for task in by_itself)
 
 
-def _reset(state: State, replica: Replica) -> None:
+def reset(state: State, replica: Replica) -> None:
     """Make the replica start like a new one: its earlier work and failures do not count."""
     _forgive(state, replica)
     for task in state.tasks_in(replica.key):

@@ -301,16 +301,24 @@ def test_after_their_service_was_global(shop: Shop) -> None:
     assert (shop.users("web"), shop.release()) == (APART, (5, DONE, ""))
 
 
-def test_they_go_on_with_the_copies_that_they_had_while_it_was_global(shop: Shop) -> None:
+def test_a_drained_node_keeps_its_number_if_the_service_returns_as_global(shop: Shop) -> None:
     delete(shop)
     shop.set_availability("n1", Availability.DRAINING)
     shop.release_of(web=GLOBAL)
     shop.set_availability("n1", Availability.ACTIVE)
     shop.wait()
+    assert shop.users("web") == APART
+
+
+def test_they_go_on_with_the_copies_that_they_had_while_it_was_global(shop: Shop) -> None:
+    delete(shop)
+    without_n1 = {"mode": "global", "placement": {"constraints": ["node.hostname != n1"]}}
+    shop.release_of(web=service(deploy=without_n1))
+    shop.release_of(web=GLOBAL)
     before = shop.users("web")
     shop.release_of(web=service("plain:2", 3, volumes=[FILES]))
     assert (before, shop.users("web")) == ([["n2"], ["n3"], ["n1"]],) * 2
-    assert shop.release() == (2, DONE, "")
+    assert shop.release() == (3, DONE, "")
 
 
 def test_an_old_task_stays_if_its_successor_would_wait_for_its_own_copy(
