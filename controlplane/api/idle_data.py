@@ -8,9 +8,10 @@ from collections.abc import Iterator
 
 from controlplane.api.look import Look
 from controlplane.reconcilers.replica_tasks import is_over, place_of
-from controlplane.state import homes
+from controlplane.state import homes, last_uses
 from controlplane.state.bound_paths import node_with_copies
 from controlplane.state.left_data import FOLDERS, WHOLE_SERVICE, folders_on
+from controlplane.state.records import UnusedFolder
 from controlplane.state.tables import Node, Service, State
 from orb.data_folders import database_folders, has_database
 from orb.ids import AppKey, ReplicaKey, ServiceKey
@@ -55,9 +56,10 @@ def with_former_data(state: State, node: Node) -> list[AppKey]:
         for key, path in _left_by_databases(state, node)
         if key.number > state.services[key.owner].spec.replicas
     }
-    unused = ((AppKey(one.environment, one.app), one.path) for one in node.unused_folders)
+    folders = (one for one in node.unused_folders if not _is_outdated(state, node, one))
+    unused = ((AppKey(one.environment, one.app), one.path) for one in folders)
     found = {app: None for app, path in unused if (app, path) not in named}
-    for record in node.left:
+    for record in _records(node):
         word, _, folder = record.partition(" ")
         if word.startswith("name:"):
             continue  # the volume has a record with its app too
@@ -72,6 +74,27 @@ def with_former_data(state: State, node: Node) -> list[AppKey]:
         if not is_used:
             found[key] = None
     return sorted(found)
+
+
+def _records(node: Node) -> Iterator[str]:
+    """The records of left data, and the last uses of volumes in the same form: a node that has
+    joined again has only those for the replicas that were deleted meanwhile."""
+    yield from node.left
+    for use in node.used:
+        word, _, rest = use.key.partition(" ")
+        if use.resumed_by == () and (not rest or rest.startswith(("/", "name:"))):
+            yield use.key if rest.startswith("/") else word
+
+
+def _is_outdated(state: State, node: Node, record: UnusedFolder) -> bool:
+    """Whether it tells of a volume that another node has replaced, and that is in use again or
+    deleted. Nodes with many volumes may not report those of deleted apps."""
+    if last_uses.node_with(state, record.path) == node.name:
+        return True
+    app, (volume, _, number) = AppKey(record.environment, record.app), record.path.partition("/")
+    is_named = volume.startswith(f"{app.environment}.{app.app}.") and number.isdecimal()
+    is_known = node.status is NodeStatus.READY and not node.facts.trouble and app in state.apps
+    return is_named and is_known and volume not in node.facts.volumes
 
 
 def _still_has(service: Service, word: str, folder: str) -> bool:
@@ -120,7 +143,7 @@ def _left_by_databases(state: State, node: Node) -> Iterator[tuple[ReplicaKey, s
 
 def _of_missing_replicas(state: State, node: Node) -> Iterator[ServiceKey]:
     """The users of volumes that were left, if they have returned with fewer replicas."""
-    for record in (one for one in node.left if not one.startswith(("name:", FOLDERS))):
+    for record in (one for one in _records(node) if not one.startswith(("name:", FOLDERS))):
         word, _, folder = record.partition(" ")
         data, _, number = word.rpartition("/")
         environment, app, name = data.split(".", 2)

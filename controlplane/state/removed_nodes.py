@@ -110,7 +110,7 @@ def with_records(state: State, node: Node) -> Node:
     names = (name for use in uses if (name := _on_disk(use.key)))
     records = dict.fromkeys((*old.left, *names))
     kept = [one for one in records if _subject(one) not in left and holds(one)]
-    replaced = _replaced(state, old, deleted)
+    replaced = _replaced(state, old, deleted, used)
     unused = dict.fromkeys((*replaced, *old.unused_folders, *node.unused_folders))
     return replace(
         node,
@@ -120,10 +120,12 @@ def with_records(state: State, node: Node) -> Node:
     )
 
 
-def _replaced(state: State, old: RemovedNode, deleted: set[str]) -> Iterator[UnusedFolder]:
-    """Its volumes that another node has created anew, so that warnings still name them."""
+def _replaced(
+    state: State, old: RemovedNode, deleted: set[str], used: set[str]
+) -> Iterator[UnusedFolder]:
+    """Its volumes that another node has *used* since, so that warnings still name them."""
     for use in old.used:
-        is_replaced = node_with(state, use.key) not in {None, old.facts.name}
+        is_replaced = use.key in used and node_with(state, use.key) != old.facts.name
         is_volume = not _is_of_replica(use.key) or " /" in use.key
         if is_replaced and is_volume and use.key.partition("/")[0] not in deleted:
             environment, app, _ = use.key.split(".", 2)
