@@ -14,6 +14,7 @@ from controlplane.api.checks import (
 )
 from controlplane.api.former_images import check_former_images
 from controlplane.api.former_secrets import still_restored, warnings_of_waiting_versions
+from controlplane.api.given_up_data import given_up, warnings_of_return
 from controlplane.api.kept_settings import with_kept_settings
 from controlplane.api.look import Look
 from controlplane.api.majorities import risks_of_change, warnings_of
@@ -184,9 +185,11 @@ class Changes:
             reason=reason_of(request.reason),
             others=others,
         )
-        if any(others.values()) or request.replicas:
-            checks.check_scale((await self._reading.look(stale=False)).state, command)
-        return _reply(service.app, await self._measured(command, request, author, trace))
+        if not (any(others.values()) or request.replicas):
+            return _reply(service.app, await self._measured(command, request, author, trace))
+        state = (await self._reading.look(stale=False)).state
+        checks.check_scale(state, command)
+        return await self._released(state, command.service.owner, command, request, author, trace)
 
     async def undo(self, request: pb.UndoRequest, author: str, trace: str) -> pb.ApplyReply:
         """Restore an app to a kept release."""
@@ -348,11 +351,12 @@ class Changes:
     async def _released(
         self, state: State, app: AppKey, command: Command, request: _Numbered, *origin: str
     ) -> pb.ApplyReply:
-        """Propose a release, and warn if it endangers the majority of a database cluster."""
-        risks = risks_of_change(state, app)
+        """Propose a release, and warn if it endangers data or the majority of a database."""
+        risks, data = risks_of_change(state, app), given_up(state, app)
         reply = _reply(app.app, await self._measured(command, request, *origin))
-        if risks:
-            reply.changes.extend(warnings_of(risks, (await self._reading.look(stale=True)).state))
+        if risks or data.nodes:
+            after = (await self._reading.look(stale=True)).state
+            reply.changes.extend((*warnings_of(risks, after), *warnings_of_return(data, after)))
         return reply
 
     async def _proposed(

@@ -16,6 +16,7 @@ from controlplane.api.checks import (
     notes_on_shared_folders,
 )
 from controlplane.api.former_images import check_former_images
+from controlplane.api.given_up_data import given_up, warnings_of_return
 from controlplane.api.kept_settings import with_kept_settings
 from controlplane.api.majorities import risks_of_change, warnings_of
 from controlplane.api.one_time_work import notes_on_repeated_work
@@ -96,9 +97,20 @@ def _rehearse(state: State, command: ApplyApp | UndoRelease, app: AppKey, now: M
         raise refusal(course.answer)
     view = plan_of(course)
     warnings = warnings_of(risks_of_change(state, app), course.after)
+    warnings += _warnings_of_return(state, command, app, now)
     warnings = (*warnings, *notes_on_sidecar_folders(course))
     if view.changed and (made := releases.current(course.after, app)) is not None:
         warnings = (*warnings, *notes_on_replaced_data(state, app, made.spec))
         warnings = (*warnings, *notes_on_unchecked_ports(state, app, made.spec))
     notes = notes_on_outside_volumes(course, command.spec) if isinstance(command, ApplyApp) else ()
     return replace(view, changes=(*view.changes, *warnings), notes=(*view.notes, *notes))
+
+
+def _warnings_of_return(
+    state: State, command: ApplyApp | UndoRelease, app: AppKey, now: Millis
+) -> tuple[str, ...]:
+    """As of the start of the release, like those of the change itself: it may be rolled back."""
+    data = given_up(state, app)
+    if not data.nodes:
+        return ()
+    return warnings_of_return(data, play(state, command, app, now, is_late=lambda: True).after)
