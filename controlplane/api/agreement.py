@@ -83,7 +83,10 @@ def _of_member(agreement: LogStatus, member: Member) -> Iterator[str]:
             if agreement.quorum
             else "if no majority has its data, see `orb-server recover` in docs/install.md"
         )
-        yield f"server {member.name} has lost its data and has no vote: {way_back}"
+        yield (  # its predecessor looks the same while the member itself is not connected
+            f"server {member.name} answers with another data folder and has no vote: stop a former "
+            f"{member.name} that still runs. If there is none, it has lost its data: {way_back}"
+        )
     elif member.too_old:
         yield too_old(member)
     elif not member.healthy:

@@ -67,7 +67,8 @@ def test_a_majority_without_its_data_is_named_with_the_way_back() -> None:
     )
     assert "orb-server recover" in why.remedy
     assert told(status)[1] == (
-        "server s2 has lost its data and has no vote: if no majority has its data, see "
+        "server s2 answers with another data folder and has no vote: stop a former s2 that still "
+        "runs. If there is none, it has lost its data: if no majority has its data, see "
         "`orb-server recover` in docs/install.md"
     )
 
@@ -128,7 +129,8 @@ def test_a_server_that_lost_its_data_is_replaced_while_there_is_a_majority() -> 
     lost = replace(S3, healthy=False, has_lost_folder=True)
     (problem,) = told(an_agreement([S1, S2, lost]))
     assert problem == (
-        "server s3 has lost its data and has no vote: start it with `join`, then `orbctl "
+        "server s3 answers with another data folder and has no vote: stop a former s3 that still "
+        "runs. If there is none, it has lost its data: start it with `join`, then `orbctl "
         "server replace s3 s3=HOST`"
     )
 
