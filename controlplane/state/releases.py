@@ -25,6 +25,7 @@ from controlplane.state import (
     own_copies,
     redeclared,
     release_tasks,
+    removed_nodes,
     removed_work,
     replicas,
     scaling,
@@ -303,6 +304,8 @@ def _take_effect(
     own_copies.move_waiting(state, before)
     for old in before:
         former_homes.restore(state, old.key)
+    if origin.automatic:
+        removed_nodes.wait_again(state, (state.services[ServiceKey(*key, n)] for n in wanted))
     lent_data.mark_users(state, key)
     tasks.prioritise(state, key)
 

@@ -9,14 +9,14 @@ from dataclasses import replace
 from itertools import takewhile
 from typing import Final
 
-from controlplane.state import unused_folders
+from controlplane.state import indexes, unused_folders
 from controlplane.state.last_uses import LAST_USES_RULES, OF, Data, former_number, named, node_with
 from controlplane.state.left_data import FOLDERS, WHOLE_SERVICE, nodes_with
 from controlplane.state.record_limits import LEFT_MAX, newest_left
 from controlplane.state.records import UnusedFolder
 from controlplane.state.rows import RemovedNode
-from controlplane.state.tables import Node, State, Task
-from orb.ids import NodeName, ReplicaKey, ServiceKey
+from controlplane.state.tables import Node, Replica, Service, State, Task
+from orb.ids import NodeName, ReplicaKey, ServiceKey, TaskId
 from orb.work import NodeFacts
 
 REMOVED_MAX: Final = 1_000
@@ -57,6 +57,28 @@ def awaited_by(state: State, task: Task) -> NodeName | None:
         if old is not None and any(use.key in keys for use in old.used):
             return one.node
     return None
+
+
+def wait_again(state: State, services: Iterable[Service]) -> None:
+    """Let the replicas that an automatic rollback restores wait for the removed nodes with their
+    volumes, as before the failed release. Nobody has asked for an empty start."""
+    users = [one for one in services if one.spec.task.local_volumes and not one.spec.is_global]
+    away = (name for name in state.removed_nodes if users and name not in state.nodes)
+    nodes = {use.key: name for name in away for use in state.removed_nodes[name].used}
+    for service in users if nodes else ():
+        for number in range(1, service.spec.replicas + 1):
+            key = ReplicaKey(*service.key, number)
+            keys = [data.key for data in named(key, service.spec.task)]
+            home = next(filter(None, map(nodes.get, keys)), None)
+            if home and state.used_on.keys().isdisjoint(keys) and not _is_placed(state, key):
+                replica = state.replicas.get(key) or Replica(key=key)
+                indexes.put_replica(state, replace(replica, home=home, home_since=TaskId(0)))
+
+
+def _is_placed(state: State, key: ReplicaKey) -> bool:
+    """Whether a task of the newest revision is on a node."""
+    newest = state.services[key.owner].revision
+    return any(one.wanted and one.node and one.revision == newest for one in state.tasks_in(key))
 
 
 def outdated(state: State, key: ReplicaKey, nodes: Sequence[NodeName]) -> Iterator[NodeName]:

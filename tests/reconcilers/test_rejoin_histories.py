@@ -170,7 +170,7 @@ def test_an_old_version_does_not_wait_for_a_removed_node_with_an_older_copy() ->
     fleet = Fleet().play(["apply db:x:1", "forget"])
     held_up = after_late(service("db:y:1")), service("late::1:n9")
     fleet.toy.apply_app(*held_up)
-    assert fleet.play(["wait"]).toy.where("db/1") == ["n2"]
+    assert fleet.play(["wait", "scale 0", "scale 1"]).toy.where("db/1") == ["n2"]
     fleet.play(["forget"]).toy.apply_app(*held_up)
     assert fleet.play(["join last"]).toy.where("db/1") == ["n2"]
 

@@ -1,0 +1,23 @@
+"""A failed release does not end the wait for a removed node with data."""
+
+import pytest
+
+from tests.reconcilers.rejoin_histories import Fleet
+
+
+def nodes(fleet):
+    return {task.replica.name: task.node for task in fleet.toy.state.tasks.values() if task.wanted}
+
+
+@pytest.mark.parametrize("bad", ["db:y!:1", "db:!:1", "pg:x!:1", "db:x!:g", "db:x!:0 web:!:1"])
+def test_the_replica_waits_again_and_returns_to_its_data(bad):
+    fleet = Fleet().play(["apply db:x:1", "forget", f"apply {bad}", "wait"])
+    assert nodes(fleet) == {"db/1": None}
+    assert nodes(fleet.play(["join"])) == {"db/1": "n1"}
+
+
+def test_scaling_down_still_gives_the_data_up_for_good():
+    failure = ["apply db:y!:1", "wait"]
+    fleet = Fleet().play(["apply db:x:1", "forget", *failure, "scale 0", "scale 1"])
+    assert nodes(fleet) == {"db/1": "n2"}
+    assert nodes(fleet.play(failure)) == {"db/1": "n2"}
