@@ -4,7 +4,16 @@
 from typing import Final
 
 from orb.manifest.diagnostics import Problems, did_you_mean, excerpt
-from orb.manifest.nodes import Entry, ListNode, MapNode, Node, Scalar, is_null, text_scalar
+from orb.manifest.nodes import (
+    Directive,
+    Entry,
+    ListNode,
+    MapNode,
+    Node,
+    Scalar,
+    is_null,
+    text_scalar,
+)
 from orb.manifest.other_keys import SHORT_FORM, TOP
 from orb.manifest.service_keys import SERVICE
 
@@ -50,29 +59,47 @@ def _is_foreign(key: str) -> bool:
 
 def _replicas(service: dict[str, Entry], problems: Problems) -> None:
     replicas = service.pop("replicas", None)
-    if replicas is None or is_null(replicas.node):
+    if replicas is None or (is_null(replicas.node) and replicas.node.directive is Directive.NONE):
         return
-    deploy = service.get("deploy")
-    inside = deploy.node.entries if deploy and isinstance(deploy.node, MapNode) else {}
+    deploy, directive = _beside(service.get("deploy"))
+    if deploy is not None and not isinstance(deploy, MapNode):
+        problems.warn(deploy.place, "`deploy` is ignored: it must be a map")
+    inside = deploy.entries if isinstance(deploy, MapNode) else {}
     if "replicas" in inside:
+        if is_null(replicas.node):
+            return
         message = "`replicas` and `deploy.replicas` mean the same"
         problems.error(replicas.key_place, message, "Keep one of them.")
-    node = MapNode(replicas.key_place, {**inside, "replicas": replicas})
+    node = MapNode(replicas.key_place, {**inside, "replicas": replicas}, directive)
     service["deploy"] = Entry(replicas.key_place, node)
 
 
 def _port(service: dict[str, Entry], problems: Problems) -> None:
     port = service.pop("port", None)
+    if port is not None and port.node.directive is not Directive.NONE:
+        message = "a tag on `port` does not remove the ports of earlier files"
+        problems.warn(port.key_place, message, "Remove the tag, and add `ports: !reset []`.")
     if port is None or is_null(port.node):
         return
     if not isinstance(port.node, Scalar):
         message = "`port` must be a number, or text like `80:8080`"
         problems.error(port.node.place, message, "Use `ports` for several.")
         return
-    ports = service.get("ports")
-    others = ports.node.items if ports and isinstance(ports.node, ListNode) else ()
-    node = ListNode(port.node.place, (_both_sides(port.node), *others))
+    ports, directive = _beside(service.get("ports"))
+    if ports is not None and not isinstance(ports, ListNode):
+        problems.warn(ports.place, "`ports` is ignored: it must be a list")
+    others = ports.items if isinstance(ports, ListNode) else ()
+    node = ListNode(port.node.place, (_both_sides(port.node), *others), directive)
     service["ports"] = Entry(port.key_place, node)
+
+
+def _beside(entry: Entry | None) -> tuple[Node | None, Directive]:
+    """The value to which a short key is added, and the tag for both together."""
+    if entry is None:
+        return None, Directive.NONE
+    if entry.node.directive is Directive.RESET:
+        return None, Directive.OVERRIDE  # only the short key is left
+    return None if is_null(entry.node) else entry.node, entry.node.directive
 
 
 def _both_sides(node: Scalar) -> Scalar:
