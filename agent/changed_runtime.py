@@ -44,14 +44,18 @@ async def _containers_run(config: AgentConfig) -> bool:
         return False
     from agent.runtime.containers.body import LABEL_OWNER, Owner  # noqa: PLC0415 - loaded only if it is used
     from agent.runtime.containers.engine import Engine  # noqa: PLC0415 - as above
+    from agent.runtime.containers.images import Images  # noqa: PLC0415 - as above
+    from agent.runtime.containers.tasks import has_labels_of_image  # noqa: PLC0415 - as above
 
     label = f"{LABEL_OWNER}={Owner(cluster_of(config.certs), config.name).label}"
     engine = Engine(config.docker_host)
+    images, running = Images(engine), []
     try:
         async with asyncio.timeout(ENGINE_SECONDS):
             api = await engine.connect()
-            return bool(await engine.read(api.containers, filters={"label": label}))
+            running = await engine.read(api.containers, filters={"label": label})
+            return not all([await has_labels_of_image(each, engine, images) for each in running])
     except (RuntimeFailure, TimeoutError, ValueError):  # `docker-host` may be no address now
-        return False
+        return bool(running)
     finally:
         await engine.close()

@@ -8,10 +8,16 @@ import pytest
 
 from agent.changed_runtime import check_runtime
 from agent.config import AgentConfig, read_config
+from agent.runtime.base import RuntimeFailure
+from agent.runtime.containers.body import LABEL_OWNER, LABEL_TASK
 from agent.runtime.containers.engine import Engine
+from agent.runtime.containers.images import Images, OfImage
 from agent.runtime.processes.folder import Folder
 from orb.errors import Conflict
 from orb.tls import Authority, Identity
+
+LABELS = {LABEL_OWNER: "test/n1", LABEL_TASK: "1"}
+TASK = {"Id": "db", "ImageID": "plain", "Labels": LABELS}
 
 
 def changed(folder: Path, former: str, wish: str, host: str = "") -> AgentConfig:
@@ -29,7 +35,26 @@ def with_containers(monkeypatch: pytest.MonkeyPatch, running: Sequence[object]) 
     async def connect(_: Engine) -> SimpleNamespace:
         return SimpleNamespace(containers=lambda **_: running)
 
+    async def brings(_: Images, image: str) -> OfImage:
+        if image == "unknown":
+            raise RuntimeFailure("no answer", temporary=True)
+        return OfImage(labels=LABELS if image == "committed" else {})
+
     monkeypatch.setattr(Engine, "connect", connect)
+    monkeypatch.setattr(Images, "brings", brings)
+
+
+@pytest.mark.parametrize("other", ["plain", "unknown"])
+def test_a_container_from_docker_commit_is_no_task(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, other: str
+) -> None:
+    config, copy = changed(tmp_path, "docker", "process"), {**TASK, "ImageID": "committed"}
+    with_containers(monkeypatch, [copy])
+    check_runtime(config)
+
+    with_containers(monkeypatch, [copy, {**TASK, "ImageID": other}])
+    with pytest.raises(Conflict, match="tasks of this node still run with docker"):
+        check_runtime(config)
 
 
 @pytest.mark.parametrize("wish", ["process", "fake"])
@@ -37,7 +62,7 @@ def test_it_is_refused_until_the_containers_have_ended(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, wish: str
 ) -> None:
     config = changed(tmp_path, "docker", wish)
-    with_containers(monkeypatch, [{"Id": "db"}])
+    with_containers(monkeypatch, [TASK])
     with pytest.raises(Conflict, match="tasks of this node still run with docker"):
         check_runtime(config)
 
@@ -49,7 +74,7 @@ def test_it_is_refused_until_the_containers_have_ended(
 def test_the_same_runtime_takes_them_over(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, wish: str
 ) -> None:
-    with_containers(monkeypatch, [{"Id": "db"}])
+    with_containers(monkeypatch, [TASK])
     check_runtime(changed(tmp_path, "docker", wish))
 
 
