@@ -39,6 +39,8 @@ _BEFORE_PASSWORDS: Final = (
     _after(r"curl\b", rf"{_USER}\"[^:\"]*:", r"[^\"]+"),
     re.compile(rf"(\b(?:password|identified by) )(?=[\"']){_VALUE}", re.IGNORECASE),
     re.compile(rf"(\bauthorization: ?(?:\w+ )?){_VALUE}", re.IGNORECASE),
+    re.compile(r"(://[^\s/:]*+:)[^\s/?,\"']+(?=@)"),  # with `@` in the user or the password
+    re.compile(r"(?<!\S)([^\s:]*+:)(?!//)\S+(?=@(?:tcp|unix)\()"),  # MySQL's driver for Go
 )
 """Text before a password in commands, connection strings, SQL and HTTP headers."""
 

@@ -234,3 +234,19 @@ def test_every_unit_may_have_a_fraction() -> None:
 )
 def test_a_moment_may_be_a_unix_time_or_in_lower_case(text: str, ago: int) -> None:
     assert parse_moment(text, NOW) == NOW - ago
+
+
+@pytest.mark.parametrize(
+    ("text", "shown"),
+    [
+        ("smtp://me@example.com:hunter2@mail:587", "smtp://me@example.com:***@mail:587"),
+        ("postgres://u:hun@ter2@db/x", "postgres://u:***@db/x"),
+        ("postgres://u:p@db?user=a@b", "postgres://u:***@db?user=a@b"),
+        ("ssh://git@host:22/a@v1", "ssh://git@host:22/a@v1"),
+        ("run --dsn=root:h@:2@tcp(db:3306)/x", "run --dsn=root:***@tcp(db:3306)/x"),
+        ("mysql://root:hunter2@tcp(db)/x", "mysql://root:***@tcp(db)/x"),
+        ("root@tcp(db:3306)/x", "root@tcp(db:3306)/x"),
+    ],
+)
+def test_a_password_is_hidden_in_unusual_addresses(text: str, shown: str) -> None:
+    assert discreet(text) == shown
