@@ -231,6 +231,13 @@ BUGS = (
         "if False and may_split",
         FULL_NODES,
     ),
+    Bug(
+        "other-ports-are-asked",
+        "controlplane/reconcilers/successor.py",
+        "(ports and not ports.isdisjoint(host_ports(other.service.spec.task)))",
+        "ports",
+        "tests/reconcilers/test_cost_of_releases.py",
+    ),
 )
 
 

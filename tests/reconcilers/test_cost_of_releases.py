@@ -83,7 +83,7 @@ def test_different_host_ports_add_little_while_services_move_to_named_volumes() 
         return replace(spec, task=replace(spec.task, ports=(port,) if has_port else ()))
 
     def calls(*, has_port: bool) -> int:
-        cluster, first, second = Real(), range(40), range(40, 80)
+        cluster, first, second = Real(), range(16), range(16, 32)
         old = [service(n, has_data=False, has_port=has_port) for n in (*first, *second)]
         new = [service(n, has_data=True, has_port=has_port) for n in (*first, *second)]
         apply_all(cluster, "shop", *(on("n2", one) for one in new))
@@ -98,4 +98,4 @@ def test_different_host_ports_add_little_while_services_move_to_named_volumes() 
         apply_all(cluster, "blog", *new)
         return calls_of(lambda: cluster.run(1, 1_000))
 
-    assert calls(has_port=True) < 1.25 * calls(has_port=False)
+    assert calls(has_port=True) < 1.1 * calls(has_port=False)
