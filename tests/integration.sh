@@ -10,6 +10,8 @@ shift
 
 ORB_MACHINES=$(mktemp -d)
 export ORB_MACHINES
+# The engine starts a copy of its program for each container, which need not collect garbage.
+export GOGC=400
 bookshop=
 trap '[ -z "$bookshop" ] || kill "$bookshop" 2>/dev/null || true; rm -rf "$ORB_MACHINES"' EXIT
 
