@@ -9,6 +9,13 @@ WORLDS ?= 200
 SECONDS ?= 60
 MACHINES ?= 6
 CHECKED := tests/test_tidy.py tests/test_names.py tests/test_stubs.py tests/test_links.py
+# These only compute: they use no port, and pass however long they wait for the processor.
+COMPUTING := $(addprefix tests/,autoscale manifest properties raft/test_simulation.py reconcilers \
+  rehearse routing scheduler simulation state stories)
+UNIT    := $(BIN)/pytest -q -m 'not slow and not docker and not soak'
+IGNORED := $(CHECKED)
+# `make -n` would run a line that names MAKE itself.
+AGAIN   := $(MAKE) -j1 --no-print-directory
 unexport PYTHONDONTWRITEBYTECODE   # tests start hundreds of processes: compile the source once
 
 .DEFAULT_GOAL := help
@@ -65,7 +72,9 @@ lab-down: ## End the lab and forget its state
 	@sh deploy/lab/lab.sh down
 
 # ---- quality ----------------------------------------------------------------------------------
-test: check unit integration ## Everything that CI runs
+test: $(VENV)/.tools ## Everything that CI runs
+	@sh tests/meanwhile.sh "$(UNIT) -n 2 --dist worksteal --timeout 1800 $(COMPUTING)" \
+	  $(AGAIN) check unit integration IGNORED='$(CHECKED) $(COMPUTING)'
 
 check: $(VENV)/.tools ## Format, lint, types, import contracts, tidiness, fresh stubs
 	@$(BIN)/ruff format --check --quiet . || { echo "make format puts that right"; exit 1; }
@@ -75,7 +84,7 @@ check: $(VENV)/.tools ## Format, lint, types, import contracts, tidiness, fresh 
 	  wait $$types && exit $$others
 
 unit: $(VENV)/.tools ## Tests that need nothing but this machine's Python
-	@$(BIN)/pytest -q -n 3 --maxschedchunk 4 -m 'not slow and not docker and not soak' $(CHECKED:%=--ignore=%)
+	@$(UNIT) -n 3 --maxschedchunk 4 $(IGNORED:%=--ignore=%)
 
 integration: $(VENV)/.tools ## Tests with real processes and containers; root runs MACHINES=6 at once
 	@MACHINES=$(MACHINES) sh tests/integration.sh $(BIN)/python
