@@ -19,6 +19,13 @@ def same_but_counts(old: AppSpec, new: AppSpec) -> bool:
     return diffs.same(_with(old, _of(new)), new)
 
 
+def changes(old: AppSpec, new: AppSpec) -> dict[str, int]:
+    """The services of both with another number of replicas, each with how many it gains."""
+    before = _of(old)
+    gains = ((name, count - before.get(name, count)) for name, count in _of(new).items())
+    return {name: gain for name, gain in gains if gain}
+
+
 def introduced_by(state: State, release: Release) -> Release:
     """The release that introduced the current version; later ones only scaled services."""
     known = state.releases[release.app]

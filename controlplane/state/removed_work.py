@@ -7,6 +7,7 @@ from itertools import pairwise
 from typing import Final
 
 from controlplane.state import diffs, release_tasks
+from controlplane.state.last_uses import has_completed
 from controlplane.state.tables import Release, Service, State
 from orb.combined_specs import limited, needed_by
 from orb.ids import ServiceKey
@@ -50,6 +51,13 @@ def left_out(state: State, then: Release, spec: AppSpec) -> AppSpec:
         return spec
     services = [one for one in spec.services if one.name in staying]
     return replace(limited(spec, services), volumes=spec.volumes)
+
+
+def would_repeat(state: State, then: Release, name: str) -> bool:
+    """Whether more replicas of the service, as it was *then*, may repeat completed work."""
+    spec, replicas = diffs.by_name(then.spec)[name], state.replicas_in(ServiceKey(*then.app, name))
+    tasks = [task for replica in replicas for task in state.tasks_in(replica.key)]
+    return not _is_server(spec) and (spec.is_job or not tasks or any(map(has_completed, tasks)))
 
 
 def _removed_since(state: State, then: Release) -> set[str]:

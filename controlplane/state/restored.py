@@ -27,6 +27,8 @@ IGNORES_NOTATION_RULES: Final = 3
 KEEPS_OTHERS_RULES: Final = 3
 """Since these rules, an undo of some services changes no others that use the same config, volume or
 network."""
+SCALES_BACK_RULES: Final = 3
+"""Since these rules, a rollback also restores the services that the failed release scaled down."""
 
 _Version = AppSpec | ServiceSpec | None
 _Part = Callable[[AppSpec], _Version]
@@ -250,6 +252,16 @@ def _changed_together(
     numbers = [number for number in sorted(kept) if good.number <= number <= now.number]
     specs = [with_current_secrets(state, kept[number]) for number in numbers]
     groups = [_changed(state, old, new) for old, new in pairwise(specs)]
+    if state.rules >= SCALES_BACK_RULES:
+        back = counts.changes(now.spec, counts.kept(state, good, now))
+        for old, new in pairwise(specs):
+            scaled = {
+                name: change
+                for name, change in counts.changes(old, new).items()
+                if name in back and (change > 0 or not removed_work.would_repeat(state, good, name))
+            }
+            if any(change < 0 and name not in names for name, change in scaled.items()):
+                groups.append(_changed(state, old, new).union(scaled))  # others took their place
     disks = state.rules >= DISKS_RULES
     for spec in (good.spec, now.spec):
         if (ties := ties_of(spec.services, disks=disks)) is not None:
