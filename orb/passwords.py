@@ -40,9 +40,10 @@ _BEFORE_PASSWORDS: Final = (
     re.compile(rf"(\b(?:password|identified by) )(?=[\"']){_VALUE}", re.IGNORECASE),
     re.compile(rf"(\bauthorization: ?(?:\w+ )?){_VALUE}", re.IGNORECASE),
     re.compile(r"(://[^\s/:]*+:)[^\s/?,\"']+(?=@)"),  # with `@` in the user or the password
-    re.compile(r"(?<!\S)([^\s:]*+:)(?!//)\S+(?=@(?:tcp|unix)\()"),  # MySQL's driver for Go
+    re.compile(r"(?<!\S)([^\s:]*+:)(?!//)\S+(?=@(?:tcp[46]?|unix)?\()"),  # MySQL's driver for Go
+    re.compile(rf'("{_SO_NAMED}" ?: ?")(?:[^"\\]|\\.)++', re.IGNORECASE),
 )
-"""Text before a password in commands, connection strings, SQL and HTTP headers."""
+"""Text before a password in commands, connection strings, SQL, JSON and HTTP headers."""
 
 
 def hidden(name: str, value: str) -> str:

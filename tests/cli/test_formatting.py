@@ -245,6 +245,10 @@ def test_a_moment_may_be_a_unix_time_or_in_lower_case(text: str, ago: int) -> No
         ("ssh://git@host:22/a@v1", "ssh://git@host:22/a@v1"),
         ("run --dsn=root:h@:2@tcp(db:3306)/x", "run --dsn=root:***@tcp(db:3306)/x"),
         ("mysql://root:hunter2@tcp(db)/x", "mysql://root:***@tcp(db)/x"),
+        ("root:hunter2@(db:3306)/x", "root:***@(db:3306)/x"),
+        ("root:hunter2@tcp6(db)/x", "root:***@tcp6(db)/x"),
+        (r'{"db.Password": "h\"2","host":"db"}', '{"db.Password": "***","host":"db"}'),
+        ('{"password":"","password_file":"/p"}', '{"password":"","password_file":"/p"}'),
         ("root@tcp(db:3306)/x", "root@tcp(db:3306)/x"),
     ],
 )
