@@ -9,7 +9,7 @@ from dataclasses import replace
 from itertools import takewhile
 from typing import Final
 
-from controlplane.state import indexes, unused_folders
+from controlplane.state import indexes, left_folders, unused_folders
 from controlplane.state.last_uses import LAST_USES_RULES, OF, Data, former_number, named, node_with
 from controlplane.state.left_data import FOLDERS, WHOLE_SERVICE, nodes_with
 from controlplane.state.record_limits import LEFT_MAX, newest_left
@@ -29,6 +29,7 @@ def keep(state: State, node: Node) -> None:
     if state.rules < LAST_USES_RULES:
         return
     unused_folders.note_given_up(state, node.name)
+    left_folders.remember_removed(state, [*_kept_at_zero(state, node.name)])
     node = state.nodes[node.name]
     if not (node.left or node.used or node.unused_folders):
         return
@@ -42,6 +43,14 @@ def keep(state: State, node: Node) -> None:
     )
     if len(state.removed_nodes) > REMOVED_MAX:
         del state.removed_nodes[next(iter(state.removed_nodes))]
+
+
+def _kept_at_zero(state: State, node: NodeName) -> Iterator[Replica]:
+    """Idle replicas with bound folders there. They are deleted once the node is gone, and can then
+    leave no record on it."""
+    for key, one in state.replicas.items():
+        if one.bound == node and state.services[key.owner].spec.replicas == 0:
+            yield one
 
 
 def awaited_by(state: State, task: Task) -> NodeName | None:
@@ -205,6 +214,8 @@ def _has_same_disk(old: NodeFacts, new: NodeFacts, *, is_late: bool) -> bool:
     it has joined, it needs all of these: its tasks may have created volumes of the same names."""
     if old.volumes and not is_late:
         return not {*old.volumes}.isdisjoint(new.volumes)
+    if not is_late and bool(old.machine) != bool(new.machine):
+        return old.address == new.address  # an agent of 0.1 does not identify its folder
     has_folder = old.machine.partition("-")[2] == new.machine.partition("-")[2]
     return has_folder and {*old.volumes} <= {*new.volumes}
 

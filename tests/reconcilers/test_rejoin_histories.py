@@ -156,7 +156,8 @@ def test_older_rules_keep_no_records() -> None:
 def test_unused_folders_return_with_the_same_disk(machine, is_same) -> None:
     fleet = Fleet().play(["apply db:b:1", "apply web::1", "wait"])
     before = fleet.toy.state.nodes["n4"].unused_folders
-    fleet.away = [replace(one, machine=machine) for one in fleet.play(["forget"]).away]
+    (old,) = fleet.play(["forget"]).away
+    fleet.away = [replace(old, machine=machine, address=old.address if is_same else "10.9.9.9")]
     assert before
     assert fleet.play(["join"]).toy.state.nodes["n4"].unused_folders == (before if is_same else ())
 

@@ -195,3 +195,21 @@ def test_an_old_version_does_not_wait_for_a_node_that_is_back_without_its_data()
     assert removed_nodes.awaited_by(toy.state, task) == "n2"
     toy.do(RegisterNode(facts=replace(facts, volumes=())))
     assert removed_nodes.awaited_by(toy.state, task) is None
+
+
+@pytest.mark.parametrize(
+    ("changes", "node"),
+    [({}, "n2"), ({"machine": "0-1"}, "n2"), ({"machine": "0-1", "address": "10.9.9.9"}, "n1")],
+    ids=["old agent", "upgraded agent", "another machine"],
+)
+@pytest.mark.parametrize("how", ["down", "zero"])
+def test_a_bound_folder_is_found_after_a_longer_removal(how, changes, node) -> None:
+    toy, _ = prepared()
+    toy.set_availability("n1", Availability.CORDONED)
+    release(toy, db())
+    toy.set_availability("n1", Availability.ACTIVE)
+    down(toy) if how == "down" else release(toy, db(0))
+    facts = forget(toy, "n2")
+    toy.run(20, step_ms=2_000)
+    toy.do(RegisterNode(facts=replace(facts, **changes)))
+    assert (release(toy, db()), toy.where("db/1")) == (DONE, [node])
