@@ -1,6 +1,6 @@
 """Creates missing replicas and stops surplus ones."""
 
-from collections.abc import Container, Iterator, Sequence
+from collections.abc import Container, Iterator, Mapping, Sequence
 from itertools import count
 from typing import Final
 
@@ -10,6 +10,7 @@ from controlplane.reconcilers.drain import is_awaited
 from controlplane.reconcilers.moving_databases import is_predecessor
 from controlplane.reconcilers.replica_tasks import Place, is_over, place_of
 from controlplane.reconcilers.survey import Survey
+from controlplane.reconcilers.tied_numbers import numbers_of_tied
 from controlplane.state.commands import CreateTasks, StopTasks
 from controlplane.state.last_uses import former_number, node_with, number_key
 from controlplane.state.records import Cause
@@ -86,8 +87,7 @@ def _nodes_without(survey: Survey, service: Service) -> Iterator[CreateTasks]:
         return
     known = survey.state.replicas_in(service.key)
     homes = {each.home: each for each in known if each.home is not None}
-    taken = {each.key.number for each in known}
-    free = _free_numbers(survey, service, taken)
+    nodes: dict[NodeName, Replica | None] = {}
     held_up = [one for one in _joined(survey, service) if starts_no_tasks(survey, one)]
     homes_of_joined = [{each.home for each in survey.state.replicas_in(one.key)} for one in held_up]
     for node in survey.state.nodes.values():
@@ -97,12 +97,30 @@ def _nodes_without(survey: Survey, service: Service) -> Iterator[CreateTasks]:
         if any(node.name not in one for one in homes_of_joined):
             continue  # it would start without the container that it joins
         if node.schedulable and survey.belongs_on(service, node.name):
-            number = former_number(node, service.key) if replica is None else replica.key.number
-            if number is None or (replica is None and number in taken):
-                number = next(free)
-            taken.add(number)
-            for revision in _by_revision(survey, service, [number]):
-                yield _at_home(service, revision, number, node.name)
+            nodes[node.name] = replica
+    for name, number in _numbered(survey, service, nodes) if nodes else ():
+        for revision in _by_revision(survey, service, [number]):
+            yield _at_home(service, revision, number, name)
+
+
+def _numbered(
+    survey: Survey, service: Service, nodes: Mapping[NodeName, Replica | None]
+) -> Iterator[tuple[NodeName, int]]:
+    """The number for each node: that of its replica, of its data, of tied services, or a free one.
+    Nodes whose tied number is taken come last, so that the other free numbers match."""
+    taken = {each.key.number for each in survey.state.replicas_in(service.key)}
+    tied = numbers_of_tied(survey, service)
+    reserved = {*tied.values()}
+    free = (n for n in count(1) if n not in reserved and _is_free(survey, service, n, taken))
+    for name in sorted(nodes, key=lambda one: tied.get(one) in taken):
+        number = former_number(survey.state.nodes[name], service.key)
+        if (replica := nodes[name]) is not None:
+            number = replica.key.number
+        elif number is None or number in taken:
+            follows = name in tied and _is_free(survey, service, tied[name], taken)
+            number = tied[name] if follows else next(free)
+        taken.add(number)
+        yield name, number
 
 
 def _comes_next_pass(survey: Survey, service: Service) -> bool:
@@ -133,12 +151,12 @@ def _at_home(service: Service, revision: int, number: int, home: NodeName) -> Cr
     )
 
 
-def _free_numbers(survey: Survey, service: Service, taken: Container[int]) -> Iterator[int]:
-    """The numbers that are not *taken*, and with which no suitable node has had data."""
-    for number in (each for each in count(1) if each not in taken):
-        node = node_with(survey.state, number_key(ReplicaKey(*service.key, number)))
-        if node is None or not survey.belongs_on(service, node):
-            yield number
+def _is_free(survey: Survey, service: Service, number: int, taken: Container[int]) -> bool:
+    """Whether the number is not *taken*, and no suitable node has had data with it."""
+    if number in taken:
+        return False
+    node = node_with(survey.state, number_key(ReplicaKey(*service.key, number)))
+    return node is None or not survey.belongs_on(service, node)
 
 
 def _surplus(survey: Survey) -> Iterator[StopTasks]:

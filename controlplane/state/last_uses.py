@@ -28,7 +28,7 @@ USES_MAX: Final = 1_000
 oldest are dropped first."""
 OF: Final = " of "
 """Stands before the service in the key of an own copy (controlplane.state.own_copies)."""
-_GLOBAL: Final = " global"
+GLOBAL: Final = " global"
 
 
 class Data(NamedTuple):
@@ -380,14 +380,14 @@ def _image_key(key: ReplicaKey) -> str:
 def number_key(key: ReplicaKey) -> str:
     """The key for the number of a global replica with data. Its host name and the names of its
     unnamed volumes depend on that number."""
-    return f"{'.'.join(key.owner)}/{key.number}{_GLOBAL}"
+    return f"{'.'.join(key.owner)}/{key.number}{GLOBAL}"
 
 
 def former_number(node: Node, service: ServiceKey) -> int | None:
     """The number with which a global service has last had data on the node."""
     start = f"{'.'.join(service)}/"
     keys = (use.key.removeprefix(start) for use in reversed(node.used) if use.key.startswith(start))
-    found = (key.removesuffix(_GLOBAL) for key in keys if key.endswith(_GLOBAL))
+    found = (key.removesuffix(GLOBAL) for key in keys if key.endswith(GLOBAL))
     return next((int(number) for number in found if number.isdecimal()), None)
 
 
