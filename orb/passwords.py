@@ -32,6 +32,8 @@ _BEFORE_PASSWORDS: Final = (
     _after(r"(?:mysql|mariadb)", " -p"),
     _after(r"redis-cli\b", " -a "),
     _after(r"(?:mongo(?:sh|dump|restore)?|cqlsh)\b", " -p "),
+    re.compile(rf"(\bsshpass -p ?){_VALUE}"),
+    re.compile(rf"(\b(?:x-api-key: ?|(?:account|sharedaccess)key=)){_VALUE}", re.IGNORECASE),
     _after(r"sqlcmd\b", " -P ?"),
     _after(r"ldap(?:search|whoami)\b", " -w "),
     _after(r"curl\b", rf"{_USER}[^\s:\"']*:", r"[^\s;&,\"']+"),

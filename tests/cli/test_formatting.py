@@ -249,6 +249,9 @@ def test_a_moment_may_be_a_unix_time_or_in_lower_case(text: str, ago: int) -> No
         ("root:hunter2@tcp6(db)/x", "root:***@tcp6(db)/x"),
         (r'{"db.Password": "h\"2","host":"db"}', '{"db.Password": "***","host":"db"}'),
         ('{"password":"","password_file":"/p"}', '{"password":"","password_file":"/p"}'),
+        ("sshpass -p hunter2 ssh -p 22 db", "sshpass -p *** ssh -p 22 db"),
+        ("curl -H 'X-Api-Key: hunter2' api", "curl -H 'X-Api-Key: ***' api"),
+        ("AccountName=a;AccountKey=aGk=;X=1", "AccountName=a;AccountKey=***;X=1"),
         ("root@tcp(db:3306)/x", "root@tcp(db:3306)/x"),
     ],
 )
