@@ -222,7 +222,7 @@ class Successor:
         held = self.why_data_is_apart or why_recovery_holds(self.survey, self.place, self.revision)
         if held or (held := self.why_leader_stays or self.why_leader_waits):
             return held
-        why = "the cluster has no node"
+        why = "the cluster has no node" if home is None else "it is not in the cluster"
         for node in self.nodes:
             why = self.of_node(node)
             if not why:

@@ -21,3 +21,11 @@ def test_scaling_down_still_gives_the_data_up_for_good():
     fleet = Fleet().play(["apply db:x:1", "forget", *failure, "scale 0", "scale 1"])
     assert nodes(fleet) == {"db/1": "n2"}
     assert nodes(fleet.play(failure)) == {"db/1": "n2"}
+
+
+def test_a_rollback_that_waits_names_the_removed_node():
+    fleet = Fleet().play(["apply db:x:1", "forget", "apply db:y:1 web:!:1", "wait"])
+    assert fleet.toy.state.releases[fleet.app][3].message == (
+        "going back has failed too: n1, where its data lies, has no place for the new db/1, so the "
+        "old one stays: it is not in the cluster: no progress within the deadline"
+    )
