@@ -31,7 +31,8 @@ def become_global(state: State, old: Service | None, service: Service) -> None:
         _set_home(state, replica, running.get(replica.key) or idle.get(replica.key))
     if state.rules < last_uses.LAST_USES_RULES:
         return
-    if old is not None:
+    placement, suitability = service.spec.task.placement, Suitability(state.nodes)
+    if old is not None and all(suitability.suits(placement, node) for node in running.values()):
         homes.remember(state, old)  # nothing is recorded when a global service is deleted
     for key in running:
         for task in state.tasks_in(key):  # it goes on running, and may not be reported again

@@ -53,3 +53,7 @@ def test_a_node_with_the_data_of_two_replicas_gets_the_lower_number():
 @pytest.mark.parametrize("stop", ["down", "scale 0"])
 def test_no_number_is_kept_for_a_node_that_does_not_suit(stop):
     assert nodes_after(f"apply db:x:1:n3, {stop}, apply db:x:g:n2, apply db:x:1:n2") == ["n2"]
+
+
+def test_an_external_volume_that_has_moved_with_the_change_is_not_awaited_at_its_former_node():
+    assert nodes_after("apply db:e:1:n3, apply db:e:g:n2, down, apply db:e:1:n2") == ["n2"]
