@@ -1,6 +1,6 @@
 """Keeps the number of replicas that people chose, whichever revision runs."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import replace
 
 from controlplane.state import diffs
@@ -36,9 +36,10 @@ def introduced_by(state: State, release: Release) -> Release:
     return release
 
 
-def kept(state: State, good: Release, now: Release) -> AppSpec:
+def kept(state: State, good: Release, now: Release, failed: Collection[int] = ()) -> AppSpec:
     """The spec of a *good* release with numbers of replicas that were changed since. So scaling a
-    service during a failing release is not lost in the rollback."""
+    service during a failing release is not lost in the rollback, unless it is one of the
+    *failed* releases."""
     chosen: dict[str, int] = {}
     before = good.spec
     for number in sorted(state.releases[now.app]):
@@ -47,13 +48,18 @@ def kept(state: State, good: Release, now: Release) -> AppSpec:
         after = state.releases[now.app][number].spec
         old, new = _of(before), _of(after)
         changed = {name: count for name, count in new.items() if count != old.get(name)}
-        if differ_only(before, after):
+        if number not in failed and differ_only(before, after):
             chosen.update(changed)
         else:
             chosen = {name: count for name, count in chosen.items() if name not in changed}
         before = after
     spec = _with(good.spec, chosen)
     return good.spec if diffs.same(spec, now.spec) else spec
+
+
+def taken_from(other: AppSpec, spec: AppSpec, names: Collection[str]) -> AppSpec:
+    """*spec* with the numbers that these services have in the *other* one."""
+    return _with(spec, {name: count for name, count in _of(other).items() if name in names})
 
 
 def _of(spec: AppSpec) -> dict[str, int]:

@@ -6,7 +6,8 @@ from dataclasses import replace
 from itertools import pairwise
 from typing import Final
 
-from controlplane.state import diffs, release_tasks
+from controlplane.state import counts, diffs, release_tasks
+from controlplane.state.former_revisions import is_off
 from controlplane.state.last_uses import has_completed
 from controlplane.state.tables import Release, Service, State
 from orb.combined_specs import limited, needed_by
@@ -55,9 +56,26 @@ def left_out(state: State, then: Release, spec: AppSpec) -> AppSpec:
 
 def would_repeat(state: State, then: Release, name: str) -> bool:
     """Whether more replicas of the service, as it was *then*, may repeat completed work."""
-    spec, replicas = diffs.by_name(then.spec)[name], state.replicas_in(ServiceKey(*then.app, name))
-    tasks = [task for replica in replicas for task in state.tasks_in(replica.key)]
-    return not _is_server(spec) and (spec.is_job or not tasks or any(map(has_completed, tasks)))
+    spec, ends = diffs.by_name(then.spec)[name], _completions(state, then, name)
+    return not _is_server(spec) and (spec.is_job or not ends or any(ends))
+
+
+def left_off(state: State, then: Release, now: Release, spec: AppSpec) -> AppSpec:
+    """*spec*, which restores the release *then*, without replicas of completed work that has none
+    *now* and that no other service needs."""
+    if state.rules < STAYS_REMOVED_RULES:
+        return spec
+    known, off = diffs.by_name(spec), {one.name for one in now.spec.services if is_off(one)}
+    work = (one for one in spec.services if one.name in off and not _is_server(one))
+    done = {one.name for one in work if one.is_job or any(_completions(state, then, one.name))}
+    return counts.taken_from(now.spec, spec, done.difference(needed_by(known.keys() - done, known)))
+
+
+def _completions(state: State, then: Release, name: str) -> list[bool]:
+    """For each replica with tasks, whether it has completed. Only the last task tells: a server
+    may have ended once and been started again."""
+    each = (state.tasks_in(one.key) for one in state.replicas_in(ServiceKey(*then.app, name)))
+    return [has_completed(max(tasks, key=lambda task: task.since)) for tasks in each if tasks]
 
 
 def _removed_since(state: State, then: Release) -> set[str]:

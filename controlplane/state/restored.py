@@ -7,7 +7,7 @@ from typing import Final
 
 from controlplane.state import counts, diffs, externals, removed_work
 from controlplane.state.commands import UndoRelease
-from controlplane.state.former_revisions import last_done
+from controlplane.state.former_revisions import is_off, last_done
 from controlplane.state.indexes import DISKS_RULES
 from controlplane.state.tables import Release, State
 from controlplane.state.undone_services import beside_others
@@ -15,7 +15,7 @@ from orb.colocation import ties_of
 from orb.combined_specs import limited, needed_by, with_services
 from orb.equivalent_specs import means_the_same
 from orb.lifecycle import ReleaseStatus
-from orb.second_writers import second_writers
+from orb.second_writers import may_be_renamed, second_writers
 from orb.spec import AppSpec, ServiceSpec
 
 KNOWS_GOOD_RULES: Final = 2
@@ -229,39 +229,104 @@ def is_restored(state: State, now: Release, name: str) -> bool:
     """Whether the service already has its version from the last good release, so that another
     rollback would change nothing. True for an empty name, which means the whole app."""
     good, part = good_before(state, now), _version_of(name)
-    return not name or good is None or part(good.spec) == part(now.spec)
+    if not name or good is None:
+        return True
+    return part(good.spec) == part(now.spec) and not _switches_to(state, good, now, name)
+
+
+def with_later_counts(state: State, good: Release, now: Release, name: str) -> AppSpec:
+    """The spec of the *good* release with the numbers that stay if the service *name* fails."""
+    switches = _switches_to(state, good, now, name)
+    spec = counts.kept(state, good, now, switches)
+    if state.rules < SCALES_BACK_RULES:
+        return spec
+    spec = counts.taken_from(good.spec, spec, [name] if switches else [])
+    return counts.taken_from(good.spec, spec, heirs_in(state, spec, now.spec, good.spec))
+
+
+def _switches_to(state: State, good: Release, now: Release, name: str) -> list[int]:
+    """The releases that have scaled a failed service up and others down, if it has no good version
+    that could take the place of these."""
+    old, new = (diffs.by_name(one.spec).get(name) for one in (good, now))
+    if state.rules < SCALES_BACK_RULES or new is None:
+        return []
+    if old is not None and (
+        new.replicas <= old.replicas or (not is_off(old) and _differ(state, old, new))
+    ):
+        return []
+    return [
+        after.number
+        for before, after in pairwise(_between(state, good, now))
+        if (gains := counts.changes(before.spec, after.spec)).get(name, 0) > 0
+        and min(gains.values()) < 0
+        and not after.automatic
+    ]
+
+
+def heirs_in(state: State, back: AppSpec, now: AppSpec, good: AppSpec) -> set[str]:
+    """The services in *back* that have taken over the data of one that returns, also by scaling."""
+    found = list(second_writers(back, now, good))
+    if state.rules >= SCALES_BACK_RULES:
+        found += filter(may_be_renamed, second_writers(back, _running(now), _running(good)))
+    return {one.staying.name for one in found}
+
+
+def _running(spec: AppSpec) -> AppSpec:
+    return replace(spec, services=tuple(one for one in spec.services if not is_off(one)))
+
+
+def note_on_stopped(state: State, good: Release, back: AppSpec) -> str:
+    """Names the services that a rollback to *back* does not start again; empty without any."""
+    ran = diffs.by_name(_running(good.spec))
+    names = [one.name for one in back.services if is_off(one) and one.name in ran]
+    if not names or state.rules < SCALES_BACK_RULES:
+        return ""
+    more = f" and {len(rest)} more" if (rest := names[removed_work.NAMES_MAX :]) else ""
+    return f"; the rollback leaves {', '.join(names[: removed_work.NAMES_MAX])}{more} at 0 replicas"
 
 
 def without_failed(state: State, good: Release, now: Release, spec: AppSpec, name: str) -> AppSpec:
     """The app with the failed service restored to *spec*, the one of the *good* release, together
     with services that were changed with it or must be on its node. Changes of others stay, unless
     they need a service that has taken over the data of one that returns."""
-    part = with_services(now.spec, spec, _changed_together(state, good, now, {name}))
-    heirs = {one.staying.name for one in second_writers(part, now.spec, spec)}
+    part = with_services(now.spec, spec, _changed_together(state, good, now, spec, {name}))
+    heirs = heirs_in(state, part, now.spec, spec)
     if not heirs:
         return part
     has = diffs.by_name(now.spec)
     users = (one for one in has if heirs.intersection(needed_by([one], has)))
-    return with_services(now.spec, spec, _changed_together(state, good, now, {name, *users}))
+    return with_services(now.spec, spec, _changed_together(state, good, now, spec, {name, *users}))
+
+
+def _between(state: State, good: Release, now: Release) -> list[Release]:
+    kept = state.releases[now.app]
+    return [kept[number] for number in sorted(kept) if good.number <= number <= now.number]
 
 
 def _changed_together(
-    state: State, good: Release, now: Release, names: Collection[str]
+    state: State, good: Release, now: Release, back: AppSpec, names: Collection[str]
 ) -> Collection[str]:
-    kept = state.releases[now.app]
-    numbers = [number for number in sorted(kept) if good.number <= number <= now.number]
-    specs = [with_current_secrets(state, kept[number]) for number in numbers]
+    specs = [with_current_secrets(state, one) for one in _between(state, good, now)]
     groups = [_changed(state, old, new) for old, new in pairwise(specs)]
     if state.rules >= SCALES_BACK_RULES:
-        back = counts.changes(now.spec, counts.kept(state, good, now))
+        returning = counts.changes(now.spec, back).keys() | set(names)
+        only_scaled = set(names).difference(*groups)
         for old, new in pairwise(specs):
             scaled = {
                 name: change
                 for name, change in counts.changes(old, new).items()
-                if name in back and (change > 0 or not removed_work.would_repeat(state, good, name))
+                if name in returning
+                and (
+                    change > 0 or name in names or not removed_work.would_repeat(state, good, name)
+                )
             }
-            if any(change < 0 and name not in names for name, change in scaled.items()):
-                groups.append(_changed(state, old, new).union(scaled))  # others took their place
+            removes = diffs.by_name(old).keys() - diffs.by_name(new).keys()
+            shrinks = any(change < 0 and name not in names for name, change in scaled.items())
+            at_fault = [name for name in only_scaled if scaled.get(name, 0) > 0]
+            if removes or shrinks:  # others may have taken their place
+                groups.append(_changed(state, old, new).union(scaled))
+            elif at_fault:  # the changed ones may need their replicas
+                groups.append(_changed(state, old, new).union(at_fault))
     disks = state.rules >= DISKS_RULES
     for spec in (good.spec, now.spec):
         if (ties := ties_of(spec.services, disks=disks)) is not None:

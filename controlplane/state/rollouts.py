@@ -33,11 +33,14 @@ from controlplane.state.restored import (
     IGNORES_NOTATION_RULES,
     good_before,
     has_failed,
+    heirs_in,
     is_other_version,
     is_restored,
     is_unchanged,
+    note_on_stopped,
     target,
     undone_spec,
+    with_later_counts,
     with_secrets_in_use,
     without_failed,
 )
@@ -231,6 +234,7 @@ def roll_back(state: State, stamp: Stamp, command: RollBack) -> Answer:
     stays = "" if way is None or not refused else f"; no way back to {way.good.number}: {refused}"
     why = f"{command.cause}{stays}"
     if way is not None and not refused:
+        why += note_on_stopped(state, way.good, way.spec)
         why += removed_work.note_of_rollback(state, way.good, way.spec)
     is_down = way is None and _is_down_with_new_secrets(state, now, command.service)
     status = ReleaseStatus.PAUSED if is_down else ReleaseStatus.FAILED
@@ -280,11 +284,12 @@ def _way_back(state: State, now: Release, command: RollBack) -> _WayBack | None:
     good = _last_good(state, now)
     if good is None or good.spec == now.spec:
         return None
-    spec, who = counts.kept(state, good, now), ""
+    spec, who = with_later_counts(state, good, now, command.service), ""
     but = "" if spec == good.spec else ", with the replicas that were asked for since"
+    spec = removed_work.left_off(state, good, now, spec)
     if command.service:
         part = without_failed(state, good, now, spec, command.service)
-        is_enough = not diffs.same(part, spec) and not any(second_writers(part, now.spec, spec))
+        is_enough = not diffs.same(part, spec) and not heirs_in(state, part, now.spec, spec)
         if is_enough and not _objection_to_return(state, good, part):
             spec, who = part, f"{command.service} "
     spec, spared = _sparing(state, now, good, spec, command)

@@ -48,8 +48,9 @@ def test_the_number_of_another_release_stays(later):
     ("mode", "ends", "count"),
     [(Mode.REPLICATED_JOB, True, 0), (Mode.REPLICATED, True, 0), (Mode.REPLICATED, False, 1)],
 )
-def test_completed_work_stays_off(mode, ends, count):
-    fleet, seed = Fleet().play([]), service("seed::1")
+@pytest.mark.parametrize("data", ["", "x"])
+def test_completed_work_stays_off(mode, ends, count, data):
+    fleet, seed = Fleet().play([]), service(f"seed:{data}:1")
     policy = replace(seed.restart, condition=RestartCondition.ON_FAILURE)
     seed, runs = replace(seed, mode=mode, restart=policy), fleet.toy.behaviour
     fleet.toy.behaviour = lambda task: (
@@ -59,5 +60,48 @@ def test_completed_work_stays_off(mode, ends, count):
     )
     apply(fleet, seed, service("blue::1"))
     fleet.toy.run(60, 5_000)
-    apply(fleet, replace(seed, replicas=0), service("blue::0"), service("green:!:1"))
+    apply(fleet, replace(seed, replicas=0), service("blue::0"), service(f"green:{data}!:1"))
     assert counts(fleet.play(["wait"])) == {"seed": count, "blue": 1}
+
+
+def after(history):
+    """The first release is done; the others overlap."""
+    good, *later = history.split("; ")
+    fleet = Fleet().play([f"apply {good}"])
+    for release in later:
+        apply(fleet, *map(service, release.split()))
+    return fleet.play(["wait"])
+
+
+@pytest.mark.parametrize(
+    "history",
+    [
+        "blue::3 green:!:0; blue::0 green:!:3",
+        "blue::3 green:!:0; green:!:3",
+        "green:!:0 web::1; green:!:3 web::1:n1",
+        "blue::3; blue::3 green:!:1; blue::0 green:!:3",
+        "blue::3 green:!:0; blue::0 green:!:3; blue::0 green:!:2",
+        "a::1 blue::1 green:!:0; a:!:1 blue::1 green:!:0; a:!:1 blue::0 green:!:1",
+        "db:b:1 pg:b:0 web::1; pg:b:1 web:!:1",
+        "db:b:1 pg:b:0 web::1; db::1 pg:b:1 web:!:1",
+        "db:b:1 web::1; db:b:0 web:!:1; db:b:0 pg:b:1 web:!:1",
+        "db:x:1 pg:x:0 web::1; db:x:0 pg:x:0 web:!:1; db:x:0 pg:x:1 web:!:1",
+    ],
+)
+def test_a_switch_to_another_service_returns_as_a_whole(history):
+    fleet = after(history)
+    first, *_, last = fleet.toy.state.releases[fleet.app].values()
+    assert (services_of(last), fleet.waiting()) == (services_of(first), [])
+
+
+def services_of(release):
+    return {one.name: one for one in release.spec.services}
+
+
+@pytest.mark.parametrize(
+    ("count", "note"), [(0, "the rollback leaves blue at 0 replicas"), (5, "")]
+)
+def test_a_number_that_was_chosen_after_a_switch_stays(count, note):
+    fleet = after(f"blue::3 green:!:0; blue::1 green:!:3; blue::{count} green:!:3")
+    told = fleet.toy.state.releases[fleet.app][3].message.partition("; ")[2]
+    assert (counts(fleet), told) == ({"blue": count, "green": 0}, note)
