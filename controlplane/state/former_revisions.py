@@ -278,7 +278,8 @@ def outgoing(state: State, app: AppKey, number: int, spec: AppSpec) -> Mapping[s
         runs += _running(state, key) if state.rules >= CHECKS_RUNNING_TASKS_RULES else ()
         runs = [(one, still_sharing(state, app, one, by, was_good, wanted)) for one, by in runs]
         if not any(any(successors(state, one, beside, spec)) for one, beside in runs):
-            found[name] = old
+            stays_off = state.rules >= OFF_SHARES_NOTHING_RULES and is_off(now[name])
+            found[name] = now[name] if stays_off else old
     return found
 
 

@@ -105,3 +105,10 @@ def test_a_number_that_was_chosen_after_a_switch_stays(count, note):
     fleet = after(f"blue::3 green:!:0; blue::1 green:!:3; blue::{count} green:!:3")
     told = fleet.toy.state.releases[fleet.app][3].message.partition("; ")[2]
     assert (counts(fleet), told) == ({"blue": count, "green": 0}, note)
+
+
+def test_a_service_without_replicas_gets_none_while_it_is_removed():
+    fleet = Fleet().play(["apply seed::1 web::1"])
+    apply(fleet, service("seed::0"), service("web:x:1"))
+    apply(fleet, service("web:x:1"))
+    assert counts(fleet) == {"seed": 0, "web": 1}
