@@ -65,10 +65,13 @@ def left_off(state: State, then: Release, now: Release, spec: AppSpec) -> AppSpe
     *now* and that no other service needs."""
     if state.rules < STAYS_REMOVED_RULES:
         return spec
-    known, off = diffs.by_name(spec), {one.name for one in now.spec.services if is_off(one)}
+    keys = (ServiceKey(*now.app, name) for name in state.apps[now.app].outgoing)
+    going = (state.services[key].spec for key in keys if key in state.services)
+    has = replace(now.spec, services=(*now.spec.services, *going))
+    known, off = diffs.by_name(spec), {one.name for one in has.services if is_off(one)}
     work = (one for one in spec.services if one.name in off and not _is_server(one))
     done = {one.name for one in work if one.is_job or any(_completions(state, then, one.name))}
-    return counts.taken_from(now.spec, spec, done.difference(needed_by(known.keys() - done, known)))
+    return counts.taken_from(has, spec, done.difference(needed_by(known.keys() - done, known)))
 
 
 def _completions(state: State, then: Release, name: str) -> list[bool]:

@@ -7,7 +7,7 @@ from typing import Final
 
 from controlplane.state import counts, diffs, externals, removed_work
 from controlplane.state.commands import UndoRelease
-from controlplane.state.former_revisions import is_off, last_done
+from controlplane.state.former_revisions import folders_of, is_off, last_done
 from controlplane.state.indexes import DISKS_RULES
 from controlplane.state.tables import Release, State
 from controlplane.state.undone_services import beside_others
@@ -309,9 +309,9 @@ def _changed_together(
     specs = [with_current_secrets(state, one) for one in _between(state, good, now)]
     groups = [_changed(state, old, new) for old, new in pairwise(specs)]
     if state.rules >= SCALES_BACK_RULES:
-        returning = counts.changes(now.spec, back).keys() | set(names)
-        only_scaled = set(names).difference(*groups)
-        for old, new in pairwise(specs):
+        returning = _with_other_counts(now.spec, back).union(names)
+        only_started = set(names).difference(*groups, diffs.by_name(_running(back)))
+        for (old, new), changed in zip(pairwise(specs), tuple(groups), strict=True):
             scaled = {
                 name: change
                 for name, change in counts.changes(old, new).items()
@@ -322,11 +322,11 @@ def _changed_together(
             }
             removes = diffs.by_name(old).keys() - diffs.by_name(new).keys()
             shrinks = any(change < 0 and name not in names for name, change in scaled.items())
-            at_fault = [name for name in only_scaled if scaled.get(name, 0) > 0]
+            at_fault = [name for name in only_started if scaled.get(name, 0) > 0]
             if removes or shrinks:  # others may have taken their place
-                groups.append(_changed(state, old, new).union(scaled))
-            elif at_fault:  # the changed ones may need their replicas
-                groups.append(_changed(state, old, new).union(at_fault))
+                groups.append(changed.union(scaled))
+            elif at_fault:  # the changed ones may need them to run
+                groups.append(changed.union(at_fault))
     disks = state.rules >= DISKS_RULES
     for spec in (good.spec, now.spec):
         if (ties := ties_of(spec.services, disks=disks)) is not None:
@@ -335,6 +335,14 @@ def _changed_together(
     while more := frozenset().union(*(group for group in groups if group & found)) - found:
         found |= more
     return found
+
+
+def _with_other_counts(now: AppSpec, back: AppSpec) -> set[str]:
+    """The services whose numbers may return with a failed one. Those with data that run in both
+    keep added replicas: these may hold a majority or data of their own by now."""
+    keep = {one.name for one in _running(back).services if one.is_stateful or folders_of(one)}
+    gains = counts.changes(now, back)
+    return {name for name, gain in gains.items() if gain > 0 or name not in keep}
 
 
 def _changed(state: State, old: AppSpec, new: AppSpec) -> frozenset[str]:

@@ -112,3 +112,39 @@ def test_a_service_without_replicas_gets_none_while_it_is_removed():
     apply(fleet, service("seed::0"), service("web:x:1"))
     apply(fleet, service("web:x:1"))
     assert counts(fleet) == {"seed": 0, "web": 1}
+
+
+def test_a_database_stays_updated_if_only_added_replicas_of_another_service_fail():
+    fleet = Fleet().play(["apply db:x:1 web::1"])
+    runs = fleet.toy.behaviour
+    fleet.toy.behaviour = lambda task: (
+        Report(task=task.id, state=TaskState.FAILED, exit_code=1)
+        if task.replica.number > 1
+        else runs(task)
+    )
+    apply(fleet, service("db:xy:1"), service("web::2"))
+    fleet.toy.run(100, 5_000)
+    last = fleet.toy.state.releases[fleet.app][3]
+    assert services_of(last) == {"db": service("db:xy:1"), "web": service("web::1")}
+
+
+@pytest.mark.parametrize("other", ["", "old::0"])
+def test_added_replicas_of_a_running_database_stay(other):
+    fleet = after(f"db:x:1 old::1 web::1; db:x:3 {other} web:!:1")
+    assert (counts(fleet), fleet.waiting()) == ({"db": 3, "old": 1, "web": 1}, [])
+
+
+def test_a_job_without_replicas_stays_off_if_its_removal_is_rolled_back():
+    fleet, seed = Fleet().play([]), service("seed::1")
+    policy = replace(seed.restart, condition=RestartCondition.ON_FAILURE)
+    seed, runs = replace(seed, mode=Mode.REPLICATED_JOB, restart=policy), fleet.toy.behaviour
+    fleet.toy.behaviour = lambda task: (
+        Report(task=task.id, state=TaskState.STOPPED, exit_code=0)
+        if task.replica.service == "seed"
+        else runs(task)
+    )
+    apply(fleet, seed, service("web::1"))
+    fleet.toy.run(60, 5_000)
+    apply(fleet, replace(seed, replicas=0), service("web::1:n9"))
+    fleet.toy.run(10, 5_000)
+    assert counts(fleet.play(["apply web:!:1", "wait"])) == {"seed": 0, "web": 1}
