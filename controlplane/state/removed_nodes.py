@@ -123,7 +123,7 @@ def with_records(state: State, node: Node) -> Node:
     del state.removed_nodes[node.name]
     used = {use.key for other in others for use in other.used}
     used.update([key for one in used if _NAMED in one for key in _spellings(one)])
-    copies = _other_copies(state, old, others)
+    copies = _other_copies(state, old, map(_without_numbered, others))
     newer = {name for _, name in copies.difference(old.other_copies)}
     used.update(key for one in _records(old) if _on_disk(one) in newer for key in _spellings(one))
     left = {_subject(record) for other in others for record in other.left}
@@ -168,6 +168,21 @@ def _without_lone_lists(records: list[str]) -> tuple[str, ...]:
     words = {one: one.partition(" ")[0].rpartition("/") for one in records}
     owners = {owner for owner, _, number in words.values() if number != str(WHOLE_SERVICE)}
     return tuple(one for one in records if words[one][0] in owners)
+
+
+def _without_numbered(node: Node | RemovedNode) -> Node | RemovedNode:
+    """The node without those unused folders of which `left` tells the replica. They would count
+    for the first replica too, and replace its copy."""
+    if not node.unused_folders:
+        return node
+    parts = (one.removeprefix(FOLDERS).partition(" ") for one in node.left if FOLDERS in one)
+    known = {
+        (*word.split(".")[:2], path)
+        for word, _, path in parts
+        if not word.endswith(f"/{WHOLE_SERVICE}")
+    }
+    rest = (one for one in node.unused_folders if (one.environment, one.app, one.path) not in known)
+    return replace(node, unused_folders=tuple(rest))
 
 
 def _other_copies(

@@ -179,3 +179,8 @@ def test_an_old_version_does_not_wait_for_a_removed_node_with_an_older_copy() ->
 def test_a_node_that_was_never_removed_is_not_outdated_for_lack_of_a_record() -> None:
     steps = "apply db:n:1:n2, switch, apply pg:n:g:n3, down, apply db:n:1"
     assert Fleet().play(steps.split(", ")).toy.where("db/1") == ["n3"]
+
+
+def test_the_folders_of_other_replicas_do_not_replace_that_of_the_first() -> None:
+    fleet = Fleet().play(["apply db:b:3", "scale 0", "forget", "down", "join", "apply db:b:1"])
+    assert (fleet.toy.where("db/1"), fleet.wrong) == (["n4"], [])
