@@ -285,6 +285,8 @@ def _take_effect(
     before = [state.services[ServiceKey(*key, n)] for n in state.services_of_app.get(key, ())]
     last_uses.note_running(state, before)
     own_copies.note(state, before)
+    awaited = removed_nodes.volumes_awaited(state, (s for s in before if s.spec.name not in wanted))
+    heirs = [n for n in wanted if origin.automatic or ServiceKey(*key, n) not in state.services]
     names = (old.key.service for old in before)
     _remove(state, stamp, made, (one for one in names if one not in wanted and one not in going))
     specs = scaling.all_in_force(state, key, (*made.spec.services, *going.values()))
@@ -304,8 +306,8 @@ def _take_effect(
     own_copies.move_waiting(state, before)
     for old in before:
         former_homes.restore(state, old.key)
-    if origin.automatic:
-        removed_nodes.wait_again(state, (state.services[ServiceKey(*key, n)] for n in wanted))
+    awaited = removed_nodes.volumes_away(state) if origin.automatic else awaited
+    removed_nodes.wait_for(state, (state.services[ServiceKey(*key, n)] for n in heirs), awaited)
     lent_data.mark_users(state, key)
     tasks.prioritise(state, key)
 

@@ -4,7 +4,7 @@ While a node is removed, its records lead no new replica there: a person has giv
 is written elsewhere meanwhile is newer, and its records stay the only ones.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import takewhile
 from typing import Final
@@ -68,12 +68,28 @@ def awaited_by(state: State, task: Task) -> NodeName | None:
     return None
 
 
-def wait_again(state: State, services: Iterable[Service]) -> None:
-    """Let the replicas that an automatic rollback restores wait for the removed nodes with their
-    volumes, as before the failed release. Nobody has asked for an empty start."""
-    users = [one for one in services if one.spec.task.local_volumes and not one.spec.is_global]
-    away = (name for name in state.removed_nodes if users and name not in state.nodes)
-    nodes = {use.key: name for name in away for use in state.removed_nodes[name].used}
+def volumes_away(state: State) -> dict[str, NodeName]:
+    """The keys of the last uses on removed nodes, each with its node."""
+    away = (name for name in state.removed_nodes if name not in state.nodes)
+    return {use.key: name for name in away for use in state.removed_nodes[name].used}
+
+
+def volumes_awaited(state: State, services: Iterable[Service]) -> dict[str, NodeName]:
+    """The same for the volumes for which replicas of these services wait."""
+    return {
+        data.key: replica.home
+        for service in (services if state.removed_nodes else ())
+        for replica in state.replicas_in(service.key)
+        if not service.spec.is_global and replica.key.number <= service.spec.replicas
+        if replica.home and replica.home in state.removed_nodes and replica.home not in state.nodes
+        for data in named(replica.key, service.spec.task)
+    }
+
+
+def wait_for(state: State, services: Iterable[Service], nodes: Mapping[str, NodeName]) -> None:
+    """Let replicas wait for the removed *nodes* with their volumes, unless they have gone on
+    elsewhere. With a rename or an automatic rollback, nobody has asked for an empty start."""
+    users = (one for one in services if one.spec.task.local_volumes and not one.spec.is_global)
     for service in users if nodes else ():
         for number in range(1, service.spec.replicas + 1):
             key = ReplicaKey(*service.key, number)

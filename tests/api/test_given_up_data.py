@@ -56,7 +56,7 @@ async def said(history: str) -> list[str]:
         ("apply db:x:2, scale 1, forget 2, wait, scale 2", "db/2", "n2", X),
         ("apply db:x:1, apply web::1, wait, forget, undo", "db/1", "n1", X),
         ("apply db:x:1, forget, apply db:y:1, undo", "db/1", "n1", X),
-        ("apply db:x:1, forget, apply pg:x:1", "pg/1", "n1", X),
+        ("apply db:x:1, forget, down, apply pg:x:1", "pg/1", "n1", X),
         ("apply db:x:1, down, forget, join empty, apply db:x:1", "db/1", "n1", X),
         ("apply db:n:1, forget, switch, apply db:m:1", "db/1", "n1", "the volume pg"),
         ("apply db:@:1, down, forget, apply db:@:1", "db/1", "n1", UNNAMED),

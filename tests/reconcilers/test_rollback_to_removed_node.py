@@ -29,3 +29,17 @@ def test_a_rollback_that_waits_names_the_removed_node():
         "going back has failed too: n1, where its data lies, has no place for the new db/1, so the "
         "old one stays: it is not in the cluster: no progress within the deadline"
     )
+
+
+@pytest.mark.parametrize(
+    ("steps", "found"),
+    [
+        ([], {"pg/1": None}),
+        (["join"], {"pg/1": "n1"}),
+        (["wait", "join"], {"db/1": "n1"}),
+        (["undo", "join"], {"db/1": "n1"}),
+        (["apply pg:x:0", "apply pg:x:1"], {"pg/1": "n2"}),
+    ],
+)
+def test_a_renamed_service_goes_on_waiting(steps, found):
+    assert nodes(Fleet().play(["apply db:x:1", "forget", "apply pg:x:1", *steps])) == found
