@@ -67,14 +67,15 @@ def joins_failed(survey: Survey, release: Release, place: Place) -> bool:
     no task. Each attempt of that one starts it again, which must not keep the release open. Only a
     service that has changed counts: the release is not judged by the failures of others."""
     state, good = survey.state, last_done(survey.state, release.app, release.number)
-    for key in colocation.leaders(state, place.replica.key):
+    above = [*colocation.leaders(state, place.replica.key)]
+    for key in above:
         leader = place_of(state, state.services[key.owner], key)
         if leader is None or any(task.node is not None for task in leader.wanted):
             continue
         has_changed = good is None or leader.service.release > good.number
-        is_failing = has_changed and has_failed_with_newest(survey, release, leader)
-        if is_failing or joins_failed(survey, release, leader):
+        if has_changed and has_failed_with_newest(survey, release, leader):
             return True
+        above += [one for one in colocation.leaders(state, key) if one not in above]
     return False
 
 

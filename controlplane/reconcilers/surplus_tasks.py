@@ -12,7 +12,6 @@ from controlplane.reconcilers.sidecar_versions import keeping_leaders_down
 from controlplane.reconcilers.single_sidecars import single_sidecar
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.sweep import PROVE_MS
-from controlplane.scheduler.data_nodes import folder_of_sidecars
 from controlplane.state import colocation
 from controlplane.state.commands import StopTasks
 from controlplane.state.former_revisions import PROVEN_FIRST_RULES
@@ -313,7 +312,7 @@ def _data_home(survey: Survey, task: Task) -> NodeName | None:
     tasks = survey.state.tasks
     joined = next((tasks[each] for each in task.beside if each in tasks), None)
     if joined is None:
-        return survey.data_home(task.replica) or folder_of_sidecars(survey.state, task.replica)
+        return survey.data_home(task.replica) or survey.folder_of_sidecars(task.replica)
     return data_home(survey.state, task.replica) or _data_home(survey, joined)
 
 
@@ -334,6 +333,15 @@ def _is_at(survey: Survey, leader: ReplicaKey, node: NodeName) -> bool:
 
 
 def _stays(survey: Survey, leader: TaskId) -> bool:
+    """Whether a joined task stays. If a release reverses who joins whom, the answer can depend on
+    itself; the task counts as staying there."""
+    if leader not in survey.joined_stays:
+        survey.joined_stays[leader] = True
+        survey.joined_stays[leader] = _is_kept(survey, leader)
+    return survey.joined_stays[leader]
+
+
+def _is_kept(survey: Survey, leader: TaskId) -> bool:
     task = survey.state.tasks.get(leader)
     if task is None or task.desired is not Desired.RUN:
         return False

@@ -34,7 +34,7 @@ from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Node, Release, Replica, Service, SpecKey, State, Task
 from controlplane.state.view import View
 from orb.colocation import joined_by
-from orb.ids import AppKey, Millis, NodeName, ReplicaKey, ServiceKey
+from orb.ids import AppKey, Millis, NodeName, ReplicaKey, ServiceKey, TaskId
 from orb.lifecycle import Availability, NodeStatus, ReleaseStatus, TaskState
 from orb.spec import Condition, TaskSpec
 from orb.volume_users import taken_over
@@ -65,6 +65,10 @@ class Survey(TaskSurvey):
     """Caches which older revisions have data that an old version of another service uses."""
     lasted: dict[SpecKey, bool] = field(default_factory=dict)
     """Caches which revisions have had a ready task for a while."""
+    joined_stays: dict[TaskId, bool] = field(default_factory=dict)
+    """Caches which joined containers stay. Each link of a chain asks the next one many times."""
+    to_join: dict[ReplicaKey, Task | None] = field(default_factory=dict)
+    """Caches which task of a replica others should join although it may not be ready."""
     finds_node: dict[SpecKey, bool] = field(default_factory=dict)
     """Caches for which revisions a node has room, if their replicas may run on any node."""
     between_tasks: dict[NodeName, list[Place]] = field(default_factory=dict)

@@ -7,7 +7,7 @@ from itertools import chain
 
 from controlplane.reconcilers.data_moves import DataMoves
 from controlplane.reconcilers.sweep import PROVE_MS
-from controlplane.scheduler.data_nodes import home_of_group
+from controlplane.scheduler.data_nodes import folder_of_sidecars, home_of_group
 from controlplane.scheduler.spread import Crowd, Spread, Where, spread_over, where
 from controlplane.state.former_revisions import (
     data_of,
@@ -29,6 +29,7 @@ class TaskSurvey:
     suitability: Suitability
     _data_users: dict[AppKey, dict[str, dict[ServiceKey, None]]] = field(default_factory=dict)
     _data_homes: dict[ReplicaKey, NodeName | None] = field(default_factory=dict)
+    _sidecar_folders: dict[ReplicaKey, NodeName | None] = field(default_factory=dict)
     _spreads: dict[ServiceKey, Spread] = field(default_factory=dict)
 
     @property
@@ -93,6 +94,12 @@ class TaskSurvey:
         if key not in self._data_homes:
             self._data_homes[key] = home_of_group(self.state, key)
         return self._data_homes[key]
+
+    def folder_of_sidecars(self, key: ReplicaKey) -> NodeName | None:
+        """The node with the bound paths of those that join a replica."""
+        if key not in self._sidecar_folders:
+            self._sidecar_folders[key] = folder_of_sidecars(self.state, key)
+        return self._sidecar_folders[key]
 
     def data_users(self, app: AppKey, data: Iterable[str]) -> Iterator[Service]:
         """The services of an app with any of these volumes and folders in a stored revision."""

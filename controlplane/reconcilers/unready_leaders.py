@@ -146,8 +146,8 @@ def serving_without(survey: Survey, place: Place) -> tuple[TaskId, ...]:
 
 def _keeps_both(survey: Survey, place: Place) -> bool:
     """Whether old and new tasks stay next to each other, in the replica or one that it follows."""
-    above = (_place(survey, key) for key in colocation.leaders(survey.state, place.replica.key))
-    return keeps_both(survey, place) or any(_keeps_both(survey, one) for one in above if one)
+    above = (_place(survey, key) for key in colocation.all_leaders(survey.state, place.replica.key))
+    return any(keeps_both(survey, one) for one in (place, *above) if one)
 
 
 def directed(
@@ -190,6 +190,12 @@ def _staying(survey: Survey, place: Place) -> list[Task]:
 def _waiting(survey: Survey, key: ReplicaKey) -> Task | None:
     """Of several tasks of a replica the one that should serve, while readiness does not decide
     between them; or the one that has joined such a task."""
+    if key not in survey.to_join:
+        survey.to_join[key] = _find_waiting(survey, key)
+    return survey.to_join[key]
+
+
+def _find_waiting(survey: Survey, key: ReplicaKey) -> Task | None:
     place = _place(survey, key)
     tasks = _staying(survey, place) if place is not None and len(place.wanted) > 1 else []
     if place is None or len(tasks) < 2:

@@ -68,6 +68,7 @@ class Units:
     requests: list[PlacementRequest] = field(default_factory=list)
     """One for each unit, and for each task that must wait."""
     _unit_of: dict[ReplicaKey, PlacementRequest] = field(default_factory=dict)
+    _next_tasks: dict[ReplicaKey, PlacementRequest] = field(default_factory=dict)
 
     def add(self, task: Task, request: PlacementRequest) -> None:
         """Add a pending task; *request* has its own requirements."""
@@ -260,7 +261,7 @@ class Units:
             if key in inside or key.number > self.state.services[key.owner].spec.replicas:
                 continue
             if _needs_room(self.state, key, unit.home, is_behind=key in behind):
-                yield request_of_next_task(self.state, self.demands, key)
+                yield self._of_next_task(key)
 
     def _stopping_members(
         self, unit: PlacementRequest, head: ReplicaKey
@@ -271,7 +272,12 @@ class Units:
             living = [task for task in self.state.tasks_in(key) if not task.ended]
             is_kept = key.number <= self.state.services[key.owner].spec.replicas
             if living and is_kept and key not in inside and not any(t.wanted for t in living):
-                yield request_of_next_task(self.state, self.demands, key)
+                yield self._of_next_task(key)
+
+    def _of_next_task(self, key: ReplicaKey) -> PlacementRequest:
+        if key not in self._next_tasks:
+            self._next_tasks[key] = request_of_next_task(self.state, self.demands, key)
+        return replace(self._next_tasks[key])
 
 
 def _updates_running_task(state: State, task: Task) -> bool:

@@ -15,20 +15,24 @@ from controlplane.scheduler.affinity import (
     last_served,
     request_of_next_task,
 )
-from controlplane.scheduler.data_nodes import closest_data_node, data_node, may_come_beside
+from controlplane.scheduler.data_nodes import data_node
 from controlplane.scheduler.drained import follows_a_move, is_on_its_way, room_for
 from controlplane.scheduler.filters import admitted, meets_placement
+from controlplane.scheduler.missing_members import (
+    Searched,
+    home_of_unit,
+    missing_members,
+    needs_no_task,
+)
 from controlplane.scheduler.named_homes import arrivals
 from controlplane.scheduler.own_data import is_spared
 from controlplane.scheduler.placement_request import Demands, PlacementRequest
 from controlplane.scheduler.room import Room
 from controlplane.scheduler.scores import best
 from controlplane.state import colocation, homes
-from controlplane.state.former_revisions import earlier_spec
 from controlplane.state.indexes import spec_key
-from controlplane.state.last_tasks import gets_no_next_task, without_outlived
+from controlplane.state.last_tasks import without_outlived
 from controlplane.state.tables import Service, State, Task
-from orb.colocation import Ties
 from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey
 from orb.lifecycle import RUN, TERMINAL, TaskState
 from orb.resources import Resources
@@ -36,13 +40,6 @@ from orb.spec import Priority, TaskSpec
 
 Coming = dict[ReplicaKey, dict[NodeName, PlacementRequest]]
 """The requirements of tasks that do not exist yet, by replica and possible node."""
-
-
-class _Homes(NamedTuple):
-    """The nodes with data that a pass has searched for replicas."""
-
-    of_closest: dict[ReplicaKey, NodeName | None]
-    of_group: dict[ReplicaKey, NodeName | None]
 
 
 class Reservation(NamedTuple):
@@ -136,7 +133,7 @@ class Reservations:
 
 
 def _spared(room: Room, request: PlacementRequest) -> Iterator[Reservation]:
-    state, app, of_units = room.state, request.service.owner, _Homes({}, {})
+    state, app, of_units = room.state, request.service.owner, Searched({}, {}, {})
     for owner in (ServiceKey(*app, name) for name in state.services_of_app.get(app, ())):
         if colocation.priority(state, owner) >= request.priority:
             continue
@@ -145,7 +142,7 @@ def _spared(room: Room, request: PlacementRequest) -> Iterator[Reservation]:
             wanted = [task for task in state.tasks_in(key) if task.wanted]
             if any(task.node for task in wanted) or not has_served(state, key):
                 continue
-            node = data_node(state, key) or _home_of_unit(state, key, of_units)
+            node = data_node(state, key) or home_of_unit(state, key, of_units)
             if node in room.candidates.row_of and (wanted or _node_of_next_task(state, key)):
                 for name, kept in _kept_on(state, room.demands, key, [node]).items():
                     yield Reservation(key, room.candidates.row_of[name], kept)
@@ -217,14 +214,7 @@ def coming(state: State, demands: Demands) -> Coming:
     returning = ((key, _node_of_next_task(state, key)) for key in between)
     found = {key: _kept_on(state, demands, key, [node]) for key, node in returning if node}
     found |= {key: {} for key in between if key not in found and is_on_its_way(state, key)}
-    of_units = _Homes({}, {})
-    for app, ties in state.ties.items():
-        for name, count in ties.counts.items():
-            for number in range(1, count + 1):
-                key = ReplicaKey(*app, name, number)
-                nodes = list(dict.fromkeys(_where_it_comes(state, ties, key, of_units)))
-                if nodes:
-                    found[key] = _kept_on(state, demands, key, nodes)
+    found |= {key: _kept_on(state, demands, key, nodes) for key, nodes in missing_members(state)}
     for key, node in arrivals(state, between):
         found[key] = {**found.get(key, {}), **_kept_on(state, demands, key, [node])}
     return found
@@ -288,7 +278,7 @@ def _node_of_next_task(state: State, key: ReplicaKey) -> NodeName | None:
     if tasks[-1].avoid and tasks[-1].node is None and (node := _avoided(state, tasks)):
         return node
     tasks = _without_hopeless(state, service, tasks)
-    if any(task.wanted for task in tasks) or _needs_no_task(state, service, key):
+    if any(task.wanted for task in tasks) or needs_no_task(state, service, key):
         return None
     has_failed = tasks[-1].ended and tasks[-1].desired is RUN
     if has_failed and service.spec.restart.attempts_max:
@@ -337,63 +327,3 @@ def _avoided(state: State, tasks: Sequence[Task]) -> NodeName | None:
     others = (t for t in unit if t.wanted and t.node is None and t.replica != tasks[-1].replica)
     stays_away = all(node.name in task.avoid for task in wanted)
     return node.name if stays_away or any(node.name in task.avoid for task in others) else None
-
-
-def _needs_no_task(state: State, service: Service, key: ReplicaKey) -> bool:
-    """Whether the replica has ended for good with the newest revision, or the open one. The newest
-    then waits for its dependencies, which may need the room."""
-    if gets_no_next_task(state, service, key):
-        return True
-    if service.is_open:
-        return False
-    spec = earlier_spec(state, service, service.opened) or service.spec
-    return gets_no_next_task(state, replace(service, revision=service.opened, spec=spec), key)
-
-
-def _where_it_comes(
-    state: State, ties: Ties, key: ReplicaKey, of_units: _Homes
-) -> Iterator[NodeName]:
-    service, tasks = state.services[key.owner], state.tasks_in(key)
-    living = [task for task in tasks if not task.ended]
-    if not living and _needs_no_task(state, service, key):
-        return
-    if key.service not in ties.follows:
-        if all(task.node is None for task in living):
-            yield from filter(None, [data_node(state, key) or _home_of_unit(state, key, of_units)])
-        return
-    mine = {other for task in living if task.wanted for other in task.beside}
-    leaving = {task.node: None for task in living if _leaves_room(state, service, task)}
-    for leader in colocation.leaders(state, key):
-        placed = [t for t in state.tasks_in(leader) if t.wanted and t.node is not None]
-        for task in placed:
-            is_missing = task.id not in mine and task.node not in leaving
-            if task.node is not None and is_missing and may_come_beside(state, key, task):
-                yield task.node
-        if not placed and key.number <= service.spec.replicas:
-            yield from _where_it_comes(state, ties, leader, of_units)
-
-
-def _home_of_unit(state: State, key: ReplicaKey, searched: _Homes) -> NodeName | None:
-    """The first node with data of those that must be with the replica. It is searched once for all
-    of them, because hundreds may share a volume."""
-    closest, known = searched
-    if key not in closest:
-        closest[key] = closest_data_node(state, key)
-    if (home := closest[key]) is not None:
-        return home
-    if key in known:
-        return known[key]
-    members = colocation.group(state, key)
-    home = known[key] = next(filter(None, (data_node(state, each) for each in members)), None)
-    if not state.apps[key.owner.owner].outgoing:  # else members may have other units
-        known.update(dict.fromkeys(members, home))
-    return home
-
-
-def _leaves_room(state: State, service: Service, task: Task) -> bool:
-    """Whether the task will have ended before its successor needs the room."""
-    if task.node is None:
-        return False
-    others = (state.tasks.get(each) for each in task.beside)
-    is_alone = any(other is None or other.ended for other in others)
-    return not task.wanted or is_alone or service.stops_first

@@ -188,8 +188,9 @@ def leading(
     tasks = [each for each in state.tasks_in(leader) if each.node and may_be_on(each.node)]
     wanted = [task for task in tasks if task.wanted]
     if wanted:
+        known: dict[TaskId, bool] = {}
         return max(
-            wanted, key=lambda each: (each.id in follower.beside, _keeping_rank(state, each))
+            wanted, key=lambda each: (each.id in follower.beside, _keeping_rank(state, each, known))
         )
     done = [task for task in tasks if _is_done(state, task)]
     return max(done, key=lambda task: task.id, default=None)
@@ -223,23 +224,28 @@ def _is_outdated(state: State, done: Task, follower: Task) -> bool:
     return any(task.wanted or _is_done(state, task) for task in later)
 
 
-def _keeping_rank(state: State, task: Task) -> tuple[bool, bool, int, bool, int, int]:
+def _keeping_rank(
+    state: State, task: Task, known: dict[TaskId, bool]
+) -> tuple[bool, bool, int, bool, int, int]:
     """The rank by which one of several tasks of a replica stays: ready, revision of the service
-    (an older one after a rollback), newest revision, joins tasks that stay, ready for longest."""
+    (an older one after a rollback), newest revision, joins tasks that stay, ready for longest.
+    *known* caches the fourth. It also ends the circle of a release that reverses who joins whom."""
     is_old_rule = state.rules < JOINS_KEPT_TASKS_RULES
     service = state.services.get(task.replica.owner)
     is_current = is_old_rule or service is None or task.revision == service.revision
-    follows = is_old_rule or _joins_kept_tasks(state, task)
-    return task.ready, is_current, task.revision, follows, -(task.ready_since or 0), -task.id
+    if task.id not in known:
+        known[task.id] = True
+        known[task.id] = is_old_rule or _joins_kept_tasks(state, task, known)
+    return task.ready, is_current, task.revision, known[task.id], -(task.ready_since or 0), -task.id
 
 
-def _joins_kept_tasks(state: State, task: Task) -> bool:
+def _joins_kept_tasks(state: State, task: Task, known: dict[TaskId, bool]) -> bool:
     """Whether all tasks that this one joins will stay."""
     for name in task.beside:
         leader = state.tasks.get(name)
         others = [] if leader is None else state.tasks_in(leader.replica)
         wanted = [each for each in others if each.wanted and each.node]
-        if not wanted or max(wanted, key=lambda each: _keeping_rank(state, each)).id != name:
+        if not wanted or max(wanted, key=lambda each: _keeping_rank(state, each, known)).id != name:
             return False
     return True
 

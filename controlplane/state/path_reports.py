@@ -199,8 +199,9 @@ def _sharing(state: State, task: Task, paths: AbstractSet[str]) -> Iterator[Repl
         service = state.services[ServiceKey(*app, name)]
         binds = not paths.isdisjoint(bound_paths.created(service.spec.task))
         if binds and name != task.replica.service:
-            keys = (ReplicaKey(*service.key, n) for n in range(1, SHARING_MAX + 1))
-            yield from filter(None, map(state.replicas.get, keys))
+            numbers = state.replicas_of_service.get(service.key, {})
+            for number in filter(numbers.__contains__, range(1, SHARING_MAX + 1)):
+                yield state.replicas[ReplicaKey(*service.key, number)]
 
 
 def _elsewhere(state: State, replica: Replica, node: NodeName | None) -> set[str]:

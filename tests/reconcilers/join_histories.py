@@ -1,0 +1,91 @@
+"""Releases that change which containers join which, also in chains and in the other direction.
+
+`web:vpn:db,log:x` is a service that joins the network of `vpn` and the volumes of `db` and `log`.
+Its letters: `x` has a volume, `!` crashes, `2` has two replicas, `s` stops first, `p` pauses after
+a failure, and `=` keeps its image.
+"""
+
+from dataclasses import dataclass, field, replace
+from random import Random
+
+from controlplane.state.commands import UndoRelease
+from orb.ids import AppKey
+from orb.lifecycle import Availability
+from orb.container import Networking
+from orb.spec import FailureAction, UpdateConfig
+from tests.factories import a_service_spec, a_volume, some_resources
+from tests.reconcilers.settling import failed
+from tests.reconcilers.test_joiners import Real, served
+from tests.reconcilers.test_shared_folders import STOP_FIRST
+
+SHOP = AppKey("default", "shop")
+
+
+def service(words, version):
+    name, network, volumes, letters, *_ = f"{words}:::".split(":")
+    update = STOP_FIRST if {"x", "s"} & {*letters} else UpdateConfig()
+    spec = a_service_spec(
+        name,
+        replicas=1 + ("2" in letters),
+        image="bad" if "!" in letters else f"app:{0 if '=' in letters else version}",
+        needs=some_resources(cpus=0.01, memory_mib=1),
+        mounts=(a_volume(name, f"/{name}"),) * ("x" in letters),
+        update=replace(update, failure_action=FailureAction.PAUSE) if "p" in letters else update,
+    )
+    container = replace(
+        spec.task.container,
+        networking=Networking(mode=network and f"service:{network}"),
+        volumes_from=tuple(filter(None, volumes.split(","))),
+    )
+    return replace(spec, task=replace(spec.task, container=container))
+
+
+@dataclass
+class Joins:
+    toy: Real = field(default_factory=Real)
+    version: int = 0
+
+    def play(self, *steps):
+        self.toy.behaviour = self._run
+        for step in steps:
+            self.begin(step)
+            self.toy.run(60, step_ms=5_000)
+            self.toy.run(900, step_ms=100_000)
+        return self
+
+    def begin(self, step):
+        verb, *words = step.split()
+        if verb == "apply":
+            self.toy.apply_app(*(service(one, self.version) for one in words))
+            self.version += 1
+        elif verb == "undo":
+            self.toy.apply_all([UndoRelease(app=SHOP, services=tuple(words))])
+        else:
+            self.toy.set_availability(*words, Availability.DRAINING)
+
+    def down(self):
+        services = self.toy.state.services.values()
+        names = (f"{one.key.service}/{n + 1}" for one in services for n in range(one.spec.replicas))
+        return sorted(name for name in names if not served(self.toy, name))
+
+    def _run(self, task):
+        return failed(task) if self.toy.state.spec_of(task).container.image == "bad" else None
+
+
+def history(seed, letters="xs=="):
+    """A good release, then others that may fail or be undone."""
+    random = Random(seed)
+    names, share = "abcd"[: random.randint(2, 4)], random.choice((0, 0, 0.3))
+    count = random.choice(("", "", "2"))
+    kinds = {name: random.choice(("", "", *letters)) + count for name in names}
+
+    def release(bad):
+        order, words = random.sample(names, len(names)), ["apply"]
+        for at, name in enumerate(order):
+            network = random.choice(order[:at]) if at and random.random() < 0.8 else ""
+            volumes = ",".join(one for one in order[:at] if random.random() < share)
+            words.append(f"{name}:{network}:{volumes}:{kinds[name]}{'!' * (name == bad)}")
+        return " ".join(words)
+
+    last = ("undo", f"undo {random.choice(names)}", "drain n1", release(""))
+    return [release(""), release(random.choice(names + "---")), random.choice(last)]
