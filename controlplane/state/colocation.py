@@ -14,6 +14,8 @@ OWN_JOINS_RULES: Final = 2
 """Since these rules, a task of an older revision joins the containers that it names itself."""
 JOINS_KEPT_TASKS_RULES: Final = 3
 """Since these rules, a task prefers to join a task that itself joins only tasks that stay."""
+NO_CIRCLES_RULES: Final = 3
+"""Since these rules, a task joins none that has joined another task of its own replica."""
 SCALED_DOWN_RULES: Final = 3
 """Since these rules, a replica also starts beside the data of a service that was scaled to 0."""
 
@@ -190,10 +192,26 @@ def leading(
     if wanted:
         known: dict[TaskId, bool] = {}
         return max(
-            wanted, key=lambda each: (each.id in follower.beside, _keeping_rank(state, each, known))
+            (task for task in wanted if not _closes_circle(state, follower, task)),
+            key=lambda each: (each.id in follower.beside, _keeping_rank(state, each, known)),
+            default=None,
         )
     done = [task for task in tasks if _is_done(state, task)]
     return max(done, key=lambda task: task.id, default=None)
+
+
+def _closes_circle(state: State, follower: Task, leader: Task) -> bool:
+    """Whether *leader* has joined the replica of *follower*, directly or not, as when a release
+    reverses who joins whom. Each would then replace its task to follow the other, without end."""
+    is_joined = leader.replica.service in joined_by(state.spec_of(follower).container)
+    above = [leader.id] if is_joined and state.rules >= NO_CIRCLES_RULES else []
+    for task in (state.tasks[name] for name in above):
+        if task.replica == follower.replica:
+            return True
+        names = joined_by(state.spec_of(task).container) if task.beside else ()
+        joined = filter(None, map(state.tasks.get, task.beside))
+        above += [one.id for one in joined if one.replica.service in names and one.id not in above]
+    return False
 
 
 def joinable(
