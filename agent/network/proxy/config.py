@@ -283,6 +283,16 @@ _ASKED_ONCE: Final = "unless METH_GET || { method HEAD OPTIONS }"
 """Requests that are not repeated after a target has accepted them and not answered."""
 _IS_UPGRADE: Final = "{ req.hdr(Upgrade) -m found }"
 """The Connection header of an upgrade must not change. `kubectl exec` upgrades by POST."""
+_WITHOUT_OFFERS: Final = (
+    "    http-request del-header Upgrade if { req.fhdr(Upgrade) -i -m beg h2c TLS/ }",
+    (
+        "    http-request set-header Connection close "
+        f"if {{ req.hdr(Connection) -i -m str upgrade }} !{_IS_UPGRADE}"
+    ),
+)
+"""For a target with HTTP/2, HAProxy turns every request with `Connection: upgrade` into a tunnel.
+But ordinary requests have it too: Java's clients offer h2c or TLS, and nginx is often told to add
+it always. WebSockets stay tunnels: `ws h1` would break them at targets without HTTP/1.1."""
 
 
 def _backend(backend: Backend, layout: Layout, setting: Setting) -> Iterator[str]:
@@ -297,7 +307,7 @@ def _backend(backend: Backend, layout: Layout, setting: Setting) -> Iterator[str
         yield "    http-request set-var(txn.began) date(0,us)"
         yield "    http-after-response set-var(txn.status) status"
         yield "    http-after-response set-var(txn.took) date(0,us),sub(txn.began)"
-        yield from grpc_calls.RULES if backend.has_calls else ()
+        yield from (*grpc_calls.RULES, *_WITHOUT_OFFERS) if backend.has_calls else ()
         yield f"    http-request set-header Connection close if {_ALONE}"
         # The target may be closing a reused connection.
         yield f"    http-request set-var(txn.fresh) uuid() {_ASKED_ONCE}"
