@@ -41,6 +41,7 @@ from orb.spec import AppSpec, MountKind, TaskSpec
 from orb.traffic import TLS_AUTO, TLS_OFF
 from orb.trust import needs
 from orb.v1 import control_pb2 as pb
+from orb.validate.app import conflicts
 from orb.volumes import binds_data
 
 C = TypeVar("C", bound=Command)
@@ -84,11 +85,25 @@ async def check_undo(state: State, command: UndoRelease) -> None:
         return
     if asked := tuple(needs(found.spec)):
         check_trust(state, command.app.environment, found.spec, asked)
+    if command.services:
+        _check_beside_others(state, found)
     check_volumes(state, command.app, found.spec)
     check_successors(state, command.app, found.spec)
     spec = restored.undone_spec(state, command, found)
     for name, content in _new_certificates(state, command.app, spec).items():
         await _check(state, command.app, name, content)
+
+
+def _check_beside_others(state: State, target: Release) -> None:
+    """Raises Conflict if `apply` would refuse the restored services beside those that stay."""
+    now = releases.current(state, target.app)
+    known = {one.message for one in conflicts(now.spec.services)} if now else set()
+    for one in conflicts(target.spec.services):
+        if one.message not in known:
+            raise Conflict(
+                f"this undo does not fit the services that stay: {one.message}",
+                remedy="name those services too, undo the whole app, or apply a manifest",
+            )
 
 
 def _new_certificates(state: State, app: AppKey, spec: AppSpec) -> dict[str, bytes]:

@@ -185,6 +185,8 @@ VOLUMES: Final = (
     "`apply` and `undo` warn if a volume that returns from another service is on too many nodes,",
     "or if a new service has data on several nodes or gets an older copy, and say what helps.",
     "",
+    "At most 32 containers in a row may each join the one before; any number may join the first.",
+    "",
     "Other services that share a volume or join each other's containers run on one node. A running",
     "service moves to the data of its sidecar only if the release changes it too. Otherwise the",
     "release fails at its `deadline`, as it does if it ties data on several nodes together, even",

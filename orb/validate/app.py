@@ -88,6 +88,14 @@ def findings(app: AppSpec) -> Iterator[Finding]:
     yield from _size(app)
 
 
+def conflicts(services: tuple[ServiceSpec, ...]) -> Iterator[Finding]:
+    """What keeps services from different valid versions of an app from running together."""
+    yield from _published_twice(services)
+    yield from host_findings(services)
+    yield from together_findings(services)
+    yield from _waiting_in_circle(services)
+
+
 def _volumes(volumes: tuple[VolumeSpec, ...]) -> Iterator[Finding]:
     names = [volume.name for volume in volumes]
     if len(names) > VOLUMES_MAX:
@@ -189,6 +197,10 @@ def _dependencies(services: tuple[ServiceSpec, ...]) -> Iterator[Finding]:
                 what = f"{service.name} depends on {other!r}, which is not a service here"
                 yield Finding(steps, what)
     yield from _endless(services)
+    yield from _waiting_in_circle(services)
+
+
+def _waiting_in_circle(services: tuple[ServiceSpec, ...]) -> Iterator[Finding]:
     cycle = _cycle(services)
     if cycle:
         shown = " → ".join((*cycle[:10], "…") if len(cycle) > 10 else (*cycle, cycle[0]))

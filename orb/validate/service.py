@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from orb.colocation import VOLUMES_FROM, joined_by, service_in, ties_of
+from orb.colocation import VOLUMES_FROM, Ties, joined_by, service_in, ties_of
 from orb.constraints import ATTRIBUTES, LABEL_PREFIX, contradiction, parse
 from orb.errors import InvalidInput
 from orb.resources import Resources
@@ -40,6 +40,9 @@ _PLATFORM: Final = re.compile(r"[a-z0-9]{1,20}/[a-z0-9_]{1,20}")
 _DEVICE_KIND: Final = re.compile(r"[a-z0-9]([a-z0-9._/-]{0,61}[a-z0-9])?")
 _ADDRESS: Final = re.compile(r"[0-9a-fA-F:.]{2,45}")
 _TEST_WORDS: Final = {"CMD": (2, WORDS_MAX), "CMD-SHELL": (2, 2), "TCP": (2, 2)}
+
+CHAIN_MAX: Final = 32
+"""Containers in a row that each join the one before; servers follow such a chain by recursion."""
 
 Services = Mapping[str, ServiceSpec]
 
@@ -178,7 +181,21 @@ def together_findings(services: tuple[ServiceSpec, ...]) -> Iterator[Finding]:
         for name, key in joined_by(service.task.container).items():
             yield from _joins(service, name, key, named, (*at, key))
         yield from _network(service, at)
-    yield from _apart(named)
+    if (ties := ties_of(named.values())) is not None:
+        yield from _apart(named, ties)
+        yield from _long_chain(ties)
+
+
+def _long_chain(ties: Ties) -> Iterator[Finding]:
+    """A circle is reported elsewhere."""
+    left, level = set(ties.follows), set[str]()
+    for _ in range(CHAIN_MAX):
+        level = {name for name in left if left.isdisjoint(ties.follows[name])}
+        left -= level
+    if level:
+        name = min(level)
+        what = f"{name} ends a chain of more than {CHAIN_MAX} containers that join one another"
+        yield Finding(("services", name), what, "Let them all join the first one.")
 
 
 def _joins(
@@ -219,12 +236,11 @@ def _network(service: ServiceSpec, at: Steps) -> Iterator[Finding]:
         yield Finding((*at, "hostname"), what, "Remove it.")
 
 
-def _apart(services: Services) -> Iterator[Finding]:
+def _apart(services: Services, ties: Ties) -> Iterator[Finding]:
     """Services that must share a node, but whose settings exclude any common node."""
-    ties = ties_of(services.values())
     seen: set[str] = set()
-    for name in () if ties is None else ties.counts:
-        if ties is None or name in seen or services[name].is_global:
+    for name in ties.counts:
+        if name in seen or services[name].is_global:
             continue
         members = list(dict.fromkeys(service for service, _ in ties.group(name, 1)))
         seen.update(members)

@@ -5,17 +5,22 @@ Its letters: `x` has a volume, `!` crashes, `2` has two replicas, `s` stops firs
 a failure, and `=` keeps its image.
 """
 
+import asyncio
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from random import Random
 
+from controlplane.api.checks import check_undo
 from controlplane.state.commands import UndoRelease
+from orb.colocation import joined_by
+from orb.container import Networking
+from orb.errors import Conflict
 from orb.ids import AppKey
 from orb.lifecycle import Availability
-from orb.container import Networking
 from orb.spec import FailureAction, UpdateConfig
 from tests.factories import a_service_spec, a_volume, some_resources
 from tests.reconcilers.settling import failed
-from tests.reconcilers.test_joiners import Real, served
+from tests.reconcilers.test_joiners import Real
 from tests.reconcilers.test_shared_folders import STOP_FIRST
 
 SHOP = AppKey("default", "shop")
@@ -59,14 +64,26 @@ class Joins:
             self.toy.apply_app(*(service(one, self.version) for one in words))
             self.version += 1
         elif verb == "undo":
-            self.toy.apply_all([UndoRelease(app=SHOP, services=tuple(words))])
+            command = UndoRelease(app=SHOP, services=tuple(words))
+            with suppress(Conflict):
+                asyncio.run(check_undo(self.toy.state, command))
+                self.toy.apply_all([command])
         else:
             self.toy.set_availability(*words, Availability.DRAINING)
 
     def down(self):
         services = self.toy.state.services.values()
         names = (f"{one.key.service}/{n + 1}" for one in services for n in range(one.spec.replicas))
-        return sorted(name for name in names if not served(self.toy, name))
+        serving = {one.replica.name for one in self.toy.state.tasks.values() if self._serves(one)}
+        return sorted({*names} - serving)
+
+    def _serves(self, task):
+        state = self.toy.state
+        if task.ended or not task.ready:
+            return False
+        beside = filter(None, map(state.tasks.get, task.beside))
+        living = {one.replica.service for one in beside if not one.ended}
+        return living.issuperset(joined_by(state.spec_of(task).container))
 
     def _run(self, task):
         return failed(task) if self.toy.state.spec_of(task).container.image == "bad" else None
