@@ -64,7 +64,7 @@ def home_of(state: State, task: Task) -> NodeName | None:
     if task.revision != service.revision and former and former != service.keeps:
         return node_with_unnamed(state, task.replica, former)
     if home is None:
-        return None
+        return None if task.revision == service.revision else removed_nodes.awaited_by(state, task)
     if service.spec.is_global or _local(state, state.spec_of(task)):
         return home
     return home if service.keeps and home in state.nodes else None
@@ -121,7 +121,8 @@ def leave(state: State, before: Sequence[Service]) -> None:
         service = state.services[old.key]
         for replica in state.replicas_in(old.key):
             home = (
-                own_copies.node_of(state, replica.key, service.spec.task)
+                removed_nodes.still_awaited(state, old, replica)
+                or own_copies.node_of(state, replica.key, service.spec.task)
                 or _shared(state, replica.key, unsettled)
                 or _left_by(state, service, replica.key)
             )

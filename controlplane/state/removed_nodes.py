@@ -56,16 +56,21 @@ def _kept_at_zero(state: State, node: NodeName) -> Iterator[Replica]:
 def awaited_by(state: State, task: Task) -> NodeName | None:
     """The removed node for which a task of an older version still waits, after a release has given
     its replica other volumes. Elsewhere, that version would serve with empty ones."""
-    keys = {data.key for data in named(task.replica, state.spec_of(task))}
+    keys = [data.key for data in named(task.replica, state.spec_of(task))]
     if any(key in state.used_on for key in keys):
         return None
-    for one in reversed(state.tasks_in(task.replica)):
-        old = (
-            state.removed_nodes.get(one.node) if one.node and one.node not in state.nodes else None
-        )
-        if old is not None and any(use.key in keys for use in old.used):
-            return one.node
-    return None
+    return next(filter(None, map(volumes_away(state).get, keys)), None)
+
+
+def still_awaited(state: State, old: Service, replica: Replica) -> NodeName | None:
+    """Its home, if that is a removed node with a volume that it keeps in a release. The task that
+    had the volume may be forgotten by now. *old* is its service before the release."""
+    home, key = replica.home, replica.key
+    if home is None or home in state.nodes or home not in state.removed_nodes:
+        return None
+    kept = {*named(key, old.spec.task)} & {*named(key, state.services[old.key].spec.task)}
+    keys = {data.key for data in kept if data.key not in state.used_on}
+    return home if any(use.key in keys for use in state.removed_nodes[home].used) else None
 
 
 def volumes_away(state: State) -> dict[str, NodeName]:

@@ -43,3 +43,24 @@ def test_a_rollback_that_waits_names_the_removed_node():
 )
 def test_a_renamed_service_goes_on_waiting(steps, found):
     assert nodes(Fleet().play(["apply db:x:1", "forget", "apply pg:x:1", *steps])) == found
+
+
+@pytest.mark.parametrize(
+    "steps",
+    [
+        "apply db:y!:1, wait, apply db:y!:1, wait",
+        "apply pg:x:1, apply pg:y!:1, wait",
+        "apply db:xy:1, apply db:y!:1, wait",
+        "apply db:y!:1, wait, apply db:xy:1",
+    ],
+)
+def test_the_wait_lasts_through_several_releases(steps):
+    fleet = Fleet().play(["apply db:x:1", "forget", *steps.split(", ")])
+    assert nodes(fleet) == {"db/1": None}
+    assert nodes(fleet.play(["join"])) == {"db/1": "n1"}
+
+
+def test_a_renamed_service_that_gets_another_volume_leaves_no_empty_copy_of_the_first():
+    fleet = Fleet().play(["apply db:x:1", "forget", "apply pg:x:1", "apply pg:y:1"])
+    assert fleet.copies == {("n1", "default.shop.x"), ("n2", "default.shop.y")}
+    assert nodes(fleet.play(["join", "apply pg:x:1"])) == {"pg/1": "n1"}
