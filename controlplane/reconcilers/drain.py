@@ -2,9 +2,11 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
+from functools import partial
 from itertools import islice
 from typing import Final
 
+from controlplane.reconcilers.avoided_nodes import nodes_to_avoid
 from controlplane.reconcilers.braked import cannot_stop
 from controlplane.reconcilers.dependencies import starts_no_tasks
 from controlplane.reconcilers.drain_plan import DrainPlan, Move
@@ -46,7 +48,8 @@ def drain(survey: Survey) -> Iterator[CreateTasks | StopTasks]:
     """Move the replicas of every service off the nodes that they must leave, a few at a time."""
     chosen = [(one, f"drain of {one.wanted[0].node}") for one in _chosen(survey, _plan(survey))]
     movable = (each for each in chosen if not repeats_work(each[0].service))
-    for command in replacements(survey.state, Cause.DRAIN, movable):
+    avoid = partial(nodes_to_avoid, survey)
+    for command in replacements(survey.state, Cause.DRAIN, movable, avoid=avoid):
         yield replace(command, drained=True) if isinstance(command, StopTasks) else command
     for place, reason in chosen:
         if repeats_work(place.service):

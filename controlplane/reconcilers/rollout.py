@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Sequence
 from itertools import chain, islice
 
+from controlplane.reconcilers.avoided_nodes import nodes_to_avoid
 from controlplane.reconcilers.braked import cannot_stop, is_braked, keeps_its_turn
 from controlplane.reconcilers.deadlines import allowed_ms
 from controlplane.reconcilers.delay_reasons import may_end
@@ -31,7 +32,6 @@ from controlplane.reconcilers.replica_tasks import (
     stopped,
 )
 from controlplane.reconcilers.replicas import exchanges_replicas
-from controlplane.reconcilers.restart import nodes_to_avoid
 from controlplane.reconcilers.silent_nodes import informed_at
 from controlplane.reconcilers.steps import size, wanted_new
 from controlplane.reconcilers.stuck_sidecars import without_held

@@ -94,6 +94,7 @@ class Candidates:
     def _resize(self, rows: int) -> None:
         self.open: Mask = np.zeros(rows, np.bool_)
         """The rows that take new tasks."""
+        self.disk_full: Mask = np.zeros(rows, np.bool_)
         self.capacity: Ints = np.zeros((len(self.resources), rows), np.int64)
         self.free: Ints = np.zeros((len(self.resources), rows), np.int64)
 
@@ -147,6 +148,7 @@ class Candidates:
         }
         rows, olds = np.fromiter(same, np.int64), np.fromiter(same.values(), np.int64)
         self.open[rows] = before.open[olds]
+        self.disk_full[rows] = before.disk_full[olds]
         self.capacity[:, rows], self.free[:, rows] = before.capacity[:, olds], before.free[:, olds]
         return same
 
@@ -195,6 +197,7 @@ class Candidates:
         self._factors = None
         node, capacity = self.nodes[row], self.nodes[row].facts.capacity
         self.open[row] = node.schedulable
+        self.disk_full[row] = node.facts.disk_full
         amounts = _amounts(capacity, self.resources)
         self.capacity[:, row] = [min(amount, AMOUNT_MAX) for amount in amounts]
 

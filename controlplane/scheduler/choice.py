@@ -7,7 +7,7 @@ from controlplane.scheduler.fill import fill
 from controlplane.scheduler.filters import admitted
 from controlplane.scheduler.placement_request import PlacementRequest
 from controlplane.scheduler.room import Room
-from controlplane.scheduler.scores import best
+from controlplane.scheduler.scores import best, by_disk
 
 ONE_BY_ONE_MAX: Final = 2
 """Up to this many tasks of a group, placing each alone is faster than sorting."""
@@ -24,18 +24,24 @@ def place(room: Room, request: PlacementRequest, count: int) -> list[int]:
         and request.cordoned_node is None
         and not is_updated
     ):
-        filled = fill(room, request, admitted(room, request, room.all), count)
-        if len(filled):
-            room.take_many(request, filled)
-        rows: list[int] = filled.tolist()
-        return rows
-    at, rows = reachable(room, request), []
+        return _place_at_once(room, request, count)
+    at = reachable(room, request)
+    rows: list[int] = []
     while len(rows) < count:
         row = choose(room, request, at)
         if row is None:
             break
         room.take(request, row)
         rows.append(row)
+    return rows
+
+
+def _place_at_once(room: Room, request: PlacementRequest, count: int) -> list[int]:
+    rows: list[int] = []
+    for mask in by_disk(room, admitted(room, request, room.all), room.all):
+        if len(rows) < count and len(filled := fill(room, request, mask, count - len(rows))):
+            room.take_many(request, filled)
+            rows += filled.tolist()
     return rows
 
 
