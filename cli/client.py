@@ -364,10 +364,11 @@ class Client:
         request = pb.RemoveServerRequest(name=name)
         return (await self.channels.call("RemoveServer", request, pb.RemoveServerReply)).changed
 
-    async def remove_node(self, node: str) -> bool:
+    async def remove_node(self, node: str, *, unlisted: bool = False) -> bool:
         """Remove a node that is down. Returns whether its certificate is refused from now on: not
-        while servers of older releases run. Raises NotFound, Conflict."""
-        request = pb.RemoveNodeRequest(node=node)
+        while servers of older releases run. With *unlisted*, it withdraws the certificates of a
+        node that the cluster does not have. Raises NotFound, Conflict."""
+        request = pb.RemoveNodeRequest(node=node, unlisted=unlisted)
         return (await self._change("RemoveNode", request, pb.RemoveNodeReply)).refused
 
     async def rename_node(self, node: str, name: str) -> tuple[str, ...]:

@@ -17,19 +17,24 @@ from orb.errors import Conflict, InvalidInput
 @click.command()
 @click.argument("node", required=False, shell_complete=complete_name)
 @click.option("--user", metavar="USER", help="Withdraw the access of a person instead.")
+@click.option(
+    "--unlisted", is_flag=True, help="Withdraw the certificate of a node that the cluster lacks."
+)
 @yes_option
 @with_scope
-def forget(scope: Scope, *, node: str | None, user: str | None, yes: bool) -> None:
+def forget(scope: Scope, *, node: str | None, user: str | None, unlisted: bool, yes: bool) -> None:
     """Remove a node that is lost for good, with its tasks.
 
     Its certificate is refused from now on. To add the machine again, create a new one with `orbctl
     init --renew --node NODE`. The same holds for a person with --user, such as `ann` for the
     certificate `user:ann`.
     """
-    if (node is None) is (user is None):
+    if (node is None) is (user is None) or (unlisted and node is None):
         raise click.UsageError("name either a node, or a person with --user")
     if user is not None:
         _forget_user(scope, user, yes=yes)
+    elif node is not None and unlisted:
+        _forget_unlisted(scope, node, yes=yes)
     elif node is not None:
         _forget_node(scope, node, yes=yes)
 
@@ -95,6 +100,21 @@ def _forget_node(scope: Scope, node: str, *, yes: bool) -> None:
             f"{node} had the labels {words}. If it joins again, it has only those that its agent "
             f"sets: give it the others with `orbctl label {node}`"
         )
+
+
+def _forget_unlisted(scope: Scope, node: str, *, yes: bool) -> None:
+    """A server of 0.1 ignores the option, and would remove a silent node without any warning."""
+    if any(one.name == node for one in scope.run(lambda client: client.nodes(node))):
+        raise Conflict(f"{node} is a node of the cluster", remedy="leave out --unlisted")
+    scope.confirm(
+        f"The servers will refuse every certificate of the node {plain(node)} that exists now.",
+        yes=yes,
+    )
+    scope.run(lambda client: client.remove_node(node, unlisted=True))
+    click.echo(
+        f"The certificates of {node} are refused from now on. `orbctl init --renew --node {node}` "
+        f"creates one that works again. {_renewed_with_all(f'nodes/{node}')}"
+    )
 
 
 def _confirm_removal(view: NodeView, *, yes: bool) -> None:

@@ -19,7 +19,7 @@ from controlplane.api.kept_settings import with_kept_settings
 from controlplane.api.look import Look
 from controlplane.api.majorities import risks_of_change, warnings_of
 from controlplane.api.misplaced_replicas import warnings_of_labels
-from controlplane.api.node_requests import labels_command, rename_command
+from controlplane.api.node_requests import labels_command, remove_command, rename_command
 from controlplane.api.one_time_work import (
     check_no_work_stops,
     notes_on_repeated_work,
@@ -53,7 +53,6 @@ from controlplane.state.commands import (
     Command,
     DeleteApp,
     ForgetUser,
-    RemoveNode,
     RemoveSecret,
     RestartServices,
     ScaleService,
@@ -319,7 +318,7 @@ class Changes:
 
     async def remove_node(self, request: pb.RemoveNodeRequest, author: str) -> pb.RemoveNodeReply:
         """Remove a node."""
-        await self._proposed(RemoveNode(node=NodeName(request.node)), request, author)
+        await self._proposed(remove_command(request), request, author)
         state = (await self._reading.look(stale=True)).state
         return pb.RemoveNodeReply(refused=request.node in state.forgotten)
 

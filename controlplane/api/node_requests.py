@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from controlplane.state.commands import RenameNode, SetLabels
+from controlplane.state.commands import RemoveNode, RenameNode, SetLabels
 from orb.config_kinds import COMMON_NAME_MAX, parse_name
 from orb.constraints import check_label
 from orb.errors import InvalidInput
@@ -28,10 +28,21 @@ def labels_command(request: pb.SetLabelsRequest) -> SetLabels:
 
 def rename_command(request: pb.RenameNodeRequest) -> RenameNode:
     """The command that renames a node. Raises InvalidInput."""
-    for name in (request.node, request.name):
-        try:
-            parse_name(name[:SHOWN_CHARACTERS_MAX], COMMON_NAME_MAX - len("node:"))
-        except ValueError as error:
-            raise InvalidInput(str(error)) from error
+    _check_name(request.node)
+    _check_name(request.name)
     check_length(str(Identity("node", request.name)))
     return RenameNode(node=NodeName(request.node), name=NodeName(request.name))
+
+
+def remove_command(request: pb.RemoveNodeRequest) -> RemoveNode:
+    """The command that removes a node. Raises InvalidInput."""
+    if request.unlisted:
+        _check_name(request.node)
+    return RemoveNode(node=NodeName(request.node), unlisted=request.unlisted)
+
+
+def _check_name(name: str) -> None:
+    try:
+        parse_name(name[:SHOWN_CHARACTERS_MAX], COMMON_NAME_MAX - len("node:"))
+    except ValueError as error:
+        raise InvalidInput(str(error)) from error

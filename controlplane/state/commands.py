@@ -177,6 +177,8 @@ class RemoveNode:
     may know better. Its tasks are lost."""
 
     node: NodeName
+    unlisted: bool = False
+    """Whether the cluster does not have the node, so that only its certificates are withdrawn."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -153,6 +153,8 @@ def set_labels(state: State, stamp: Stamp, command: SetLabels) -> Answer:
 def remove(state: State, stamp: Stamp, command: RemoveNode) -> Answer:
     """Remove a silent node, and refuse its certificate from now on. A replica with volumes there
     continues to wait for it. Repeated, it corrects the time if a clock was ahead."""
+    if command.unlisted:
+        return _withdraw(state, stamp, command.node)
     node = state.nodes.get(command.node)
     if node is None and command.node in state.forgotten:
         forgotten.note(state, command.node)
@@ -168,6 +170,14 @@ def remove(state: State, stamp: Stamp, command: RemoveNode) -> Answer:
     forgotten.note_node(state, node)
     _record(state, stamp, "node.removed", node.name, "was removed")
     return Applied(number=len(here))
+
+
+def _withdraw(state: State, stamp: Stamp, name: NodeName) -> Answer:
+    if name in state.nodes:
+        return Refused(f"{name} is a node of the cluster; remove it with `orbctl forget {name}`")
+    forgotten.note(state, name)
+    _record(state, stamp, "node.removed", name, "may not join with its present certificates")
+    return Applied(number=0)
 
 
 def set_brake(state: State, stamp: Stamp, command: SetBrake) -> Answer:

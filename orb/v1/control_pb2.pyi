@@ -318,14 +318,16 @@ class RemoveServerReply(_message.Message):
     def __init__(self, changed: _Optional[bool] = ...) -> None: ...
 
 class RemoveNodeRequest(_message.Message):
-    __slots__ = ("node", "client", "sequence")
+    __slots__ = ("node", "client", "sequence", "unlisted")
     NODE_FIELD_NUMBER: _ClassVar[int]
     CLIENT_FIELD_NUMBER: _ClassVar[int]
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
+    UNLISTED_FIELD_NUMBER: _ClassVar[int]
     node: str
     client: str
     sequence: int
-    def __init__(self, node: _Optional[str] = ..., client: _Optional[str] = ..., sequence: _Optional[int] = ...) -> None: ...
+    unlisted: bool
+    def __init__(self, node: _Optional[str] = ..., client: _Optional[str] = ..., sequence: _Optional[int] = ..., unlisted: _Optional[bool] = ...) -> None: ...
 
 class RemoveNodeReply(_message.Message):
     __slots__ = ("refused",)

@@ -4,7 +4,7 @@ import grpc
 import pytest
 
 from tests.cli.conftest import Orbctl
-from tests.cli.fake_control import FakeCluster, Refusal
+from tests.cli.fake_control import FakeCluster, Refusal, a_node_view
 
 
 @pytest.mark.parametrize("words", ["wbe", "--node n9", "wbe -o json"])
@@ -38,3 +38,10 @@ def test_the_name_of_a_new_server_must_fit_into_a_certificate(
     result = orbctl("server", "add", f"{name}=10.0.0.4")
     assert (result.exit_code, "at most 57" in result.stderr) == (2, True)
     assert cluster.asked("AddServer") == []
+
+
+def test_a_node_of_the_cluster_is_not_unlisted(orbctl: Orbctl, cluster: FakeCluster) -> None:
+    cluster.nodes = [a_node_view("n1", state="down")]
+    words = ("n1 -y", "--user ann -y", "n2", "n2 -y")
+    assert [orbctl("forget", "--unlisted", *one.split()).exit_code for one in words] == [1, 2, 1, 0]
+    assert [(one.node, one.unlisted) for one in cluster.asked("RemoveNode")] == [("n2", True)]

@@ -157,3 +157,21 @@ async def test_a_server_that_is_never_restarted_comes_back_too(tmp_path: Path) -
         await restore(cluster)
 
         assert await lines(log, 2) == ["starts", "starts"]
+
+
+async def test_a_node_that_the_copy_lacks_can_be_locked_out(tmp_path: Path) -> None:
+    with a_cluster(tmp_path, ("s1",)) as cluster:
+        await patiently(cluster.leader)
+        add_node(cluster, "n1")
+        await until_shown(cluster, "n1", "get", "nodes")
+        copy_running(tmp_path / "s1", tmp_path / "copy")
+        add_node(cluster, "n2")
+        await until_shown(cluster, "n2", "get", "nodes")
+        cluster.kill("n2")
+        await restore(cluster)
+
+        await done(cluster, "forget", "--unlisted", "n2", "--yes")
+        cluster.start_agent("n2", "--runtime=process")
+
+        await until_shown(cluster, "orbctl init --renew --node n2", "status")
+        assert "n2" not in await done(cluster, "get", "nodes")

@@ -253,3 +253,13 @@ def test_the_certificates_of_a_user_are_refused_from_a_moment_on() -> None:
     times = (LATER - 1_000, LATER)
     assert [is_forgotten(state, "user:ann", Millis(at)) for at in times] == [True, False]
     assert not is_forgotten(state, "ann", Millis(0)), "a node may have the same name"
+
+
+def test_the_certificates_of_an_unlisted_node_are_withdrawn_only_on_request() -> None:
+    state = a_state_with(a_node("n1", status=NodeStatus.DOWN))
+    assert isinstance(do(state, RemoveNode(node="n2")), Refused)
+    assert do(state, RemoveNode(node="n1", unlisted=True)) == Refused(
+        "n1 is a node of the cluster; remove it with `orbctl forget n1`"
+    )
+    assert do(state, RemoveNode(node="n2", unlisted=True)) == Applied(number=0)
+    assert ([*state.nodes], state.forgotten) == (["n1"], {"n2": LATER})
