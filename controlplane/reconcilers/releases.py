@@ -145,10 +145,10 @@ def _held_up_by(survey: Survey, stuck: Service, late: Sequence[Service]) -> Serv
     """The late service that blocks this one, or this one itself."""
     others = {service.key: service for service in late if service.key != stuck.key}
     while stuck.opened != stuck.revision:
-        found = [others.pop(key) for key, _ in unmet(survey, stuck) if key in others]
+        found = [key for key, _ in unmet(survey, stuck) if key in others]
         if not found:
             break
-        stuck = found[0]
+        stuck = others.pop(found[0])
     return stuck
 
 
