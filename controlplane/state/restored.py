@@ -1,11 +1,11 @@
 """The target of an undo or rollback: an earlier version of an app, or of some of its services."""
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import pairwise
 from typing import Final
 
-from controlplane.state import counts, diffs, externals, removed_work
+from controlplane.state import counts, diffs, externals, release_tasks, removed_work
 from controlplane.state.commands import UndoRelease
 from controlplane.state.former_revisions import folders_of, is_off, last_done
 from controlplane.state.indexes import DISKS_RULES
@@ -14,6 +14,7 @@ from controlplane.state.undone_services import beside_others
 from orb.colocation import ties_of
 from orb.combined_specs import limited, needed_by, with_services
 from orb.equivalent_specs import means_the_same
+from orb.ids import ServiceKey
 from orb.lifecycle import ReleaseStatus
 from orb.second_writers import may_be_renamed, second_writers
 from orb.spec import AppSpec, ServiceSpec
@@ -310,7 +311,8 @@ def _changed_together(
     groups = [_changed(state, old, new) for old, new in pairwise(specs)]
     if state.rules >= SCALES_BACK_RULES:
         returning = _with_other_counts(now.spec, back).union(names)
-        only_started = set(names).difference(*groups, diffs.by_name(_running(back)))
+        unchanged = set(names).difference(*groups)
+        only_started = unchanged.difference(diffs.by_name(_running(back)))
         for (old, new), changed in zip(pairwise(specs), tuple(groups), strict=True):
             scaled = {
                 name: change
@@ -327,6 +329,7 @@ def _changed_together(
                 groups.append(changed.union(scaled))
             elif at_fault:  # the changed ones may need them to run
                 groups.append(changed.union(at_fault))
+        groups += _restarting(state, now, specs, unchanged) if unchanged else ()
     disks = state.rules >= DISKS_RULES
     for spec in (good.spec, now.spec):
         if (ties := ties_of(spec.services, disks=disks)) is not None:
@@ -335,6 +338,24 @@ def _changed_together(
     while more := frozenset().union(*(group for group in groups if group & found)) - found:
         found |= more
     return found
+
+
+def _restarting(
+    state: State, now: Release, specs: Sequence[AppSpec], names: set[str]
+) -> Iterator[frozenset[str]]:
+    """The changes that have restarted these unchanged services, each with them. Not those of a
+    service with data and another image: it has not failed, and may have converted its data."""
+    images = {one.name: one.task.container.image for one in specs[0].services}
+    upgraded = {
+        one.name
+        for one in now.spec.services
+        if images.get(one.name) not in {None, one.task.container.image}
+        if state.services[ServiceKey(*now.app, one.name)].is_stateful or folders_of(one)
+    }
+    for old, new in pairwise(specs):
+        restarted = names.intersection(release_tasks.restarted(old, new, (), state.rules))
+        if restarted and upgraded.isdisjoint(changed := _changed(state, old, new)):
+            yield changed | restarted
 
 
 def _with_other_counts(now: AppSpec, back: AppSpec) -> set[str]:
