@@ -30,6 +30,7 @@ from controlplane.reconcilers.indirect_dependencies import (
 from controlplane.reconcilers.moving_databases import predecessors, serves_alone
 from controlplane.reconcilers.replica_tasks import Place, place_of, repeats_work, stopped
 from controlplane.reconcilers.restarting_givers import why_giver_returns
+from controlplane.reconcilers.stranded_work import returns_without
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.commands import OpenService, StopTasks
 from controlplane.state.diffs import by_name
@@ -293,6 +294,9 @@ def _unmet(survey: Survey, service: Service, dependency: Dependency) -> str | No
     if why := why_it_cannot_complete(survey.state, service, dependency):
         return why
     if _is_met(survey, other, dependency.condition):
+        return None
+    skips = dependency.condition is Condition.COMPLETED and returns_without(survey, service, other)
+    if skips and not _is_known_to_end(survey.state, service):
         return None
     return f"waits for {dependency.service} to {_WORDS[dependency.condition]}"
 

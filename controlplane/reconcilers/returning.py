@@ -178,7 +178,9 @@ def _has_just_failed(place: Place) -> bool:
     last = place.ended[-1] if place.ended else None
     if last is None or last.since in place.replica.failures:
         return last is not None
-    is_new = last.revision == place.service.revision
+    is_new = last.revision == place.service.revision or (
+        last.never_ready and last.revision == place.service.opened
+    )
     return is_new and last.desired is Desired.STOP and last.served_since is None
 
 

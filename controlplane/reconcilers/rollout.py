@@ -217,8 +217,11 @@ def _never_ready(survey: Survey) -> Iterator[Task]:
         has_crashed = returns == left_by_rollback(survey.state, service)
         if returns is not None and (service.stops_first or has_crashed):
             due = (place for place in places if _may_return(survey, place, returns))
+            new = {service.revision}
+            if release.automatic and not release.paused_by and service.opened != returns:
+                new.add(service.opened)  # the failed one, if the rollback waits for a dependency
             for task in chain.from_iterable(place.wanted for place in due):
-                is_new = task.revision == service.revision and task.served_since is None
+                is_new = task.revision in new and task.served_since is None
                 if is_new and survey.now - task.created_at > allowed_ms(service):
                     yield task
 
