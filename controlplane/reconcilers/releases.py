@@ -22,6 +22,7 @@ from controlplane.reconcilers.failing import (
 )
 from controlplane.reconcilers.fitting import finds_data
 from controlplane.reconcilers.gate import judge_view
+from controlplane.reconcilers.late_rollbacks import late_rollback
 from controlplane.reconcilers.moving_databases import serves_alone
 from controlplane.reconcilers.moving_sidecars import stays_behind
 from controlplane.reconcilers.replica_tasks import Place, has_completed, is_over
@@ -69,6 +70,9 @@ def releases(survey: Survey) -> Iterator[Ruling]:
             yield from _fails_at_first(survey, release)
         elif _has_recovered(survey, release):
             yield _ruling(release, ReleaseStatus.DONE)
+        elif release.status is ReleaseStatus.FAILED:
+            back = late_rollback(survey, release, list(_judged_services(survey, release)))
+            yield from (back,) if back else ()
 
 
 def _judge(survey: Survey, release: Release) -> Iterator[Ruling]:

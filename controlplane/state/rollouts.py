@@ -67,6 +67,8 @@ KNOWS_WAS_DONE_RULES: Final = 3
 """Since these rules, a release that was done is marked when it fails, so that its version can serve
 if the rollback fails too."""
 
+RETURNS_LATE_RULES: Final = 3
+"""Since these rules, a release that has failed without a rollback can still get one."""
 _MAY_FAIL: Final = frozenset({ReleaseStatus.ROLLING, ReleaseStatus.DONE})
 
 
@@ -222,7 +224,8 @@ def roll_back(state: State, stamp: Stamp, command: RollBack) -> Answer:
     now = releases.current(state, command.app)
     if now is None:
         return Refused(f"there is no app {command.app.app}", missing=True)
-    if now.number != command.number or now.status not in _MAY_FAIL:
+    may_fail = now.status in _MAY_FAIL or may_return_late(state, now, command)
+    if now.number != command.number or not may_fail:
         return Refused(f"release {now.number} is {now.status.name}")
     blame = Blame(failed_replica=command.failed_replica)
     if now.automatic and is_restored(state, now, command.service):
@@ -245,6 +248,16 @@ def roll_back(state: State, stamp: Stamp, command: RollBack) -> Answer:
         return Applied(number=now.number)
     origin = Origin(restores=way.good.number, automatic=True)
     return releases.release(state, stamp, now.app, way.spec, way.reason, origin)
+
+
+def may_return_late(state: State, now: Release, command: RollBack) -> bool:
+    """Whether a release that has failed without a rollback has one for this service."""
+    if state.rules < RETURNS_LATE_RULES or now.status is not ReleaseStatus.FAILED:
+        return False
+    if now.automatic or now.was_done or is_restored(state, now, command.service):
+        return False
+    way = _way_back(state, now, command)
+    return way is not None and not _objection_to_return(state, way.good, way.spec)
 
 
 def after_rollback(state: State, now: Release, command: RollBack) -> AppSpec:

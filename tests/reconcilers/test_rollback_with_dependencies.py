@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from controlplane.state.commands import Steering, SteerRollout
+from controlplane.state.commands import RestartServices, Steering, SteerRollout
 from orb.lifecycle import ReleaseStatus, TaskState
 from orb.spec import Condition, Dependency, FailureAction, Mode, RestartCondition
 from orb.work import Report
@@ -118,3 +118,28 @@ def test_the_old_version_serves_if_its_migration_fails_in_the_rollback(web):
     shop.broken = Shop.broken
     shop.toy.do(SteerRollout(app=SHOP, wish=Steering.RESUME))
     assert shop.play(["wait"]).toy.release() == (3, ReleaseStatus.DONE, "")
+
+
+@pytest.mark.parametrize(
+    ("then", "rules", "end", "db"),
+    [
+        ("hangs", 3, (4, ReleaseStatus.PAUSED), "1"),
+        ("crashes", 3, (4, ReleaseStatus.ROLLING), "1"),
+        ("2", 3, (3, ReleaseStatus.FAILED), "2"),
+        ("hangs", 2, (3, ReleaseStatus.FAILED), None),
+    ],
+)
+def test_a_client_that_fails_first_does_not_prevent_the_rollback(then, rules, end, db):
+    api, shop = server("api::1", "1"), Shop()
+    shop.toy.state.rules = rules
+    shop.apply(api, server("db:x:1", "1")).apply(api, server("db:x:1", "hangs"))
+    shop.broken = ("api", 3)
+    shop.toy.do(RestartServices(app=SHOP, services=("api",)))
+    shop.toy.run(300, 10_000)
+    assert shop.toy.release()[:2] == (3, ReleaseStatus.FAILED)
+    shop.version = lambda task: Shop.version(shop, task).replace("hangs", then)
+    runs = shop.toy.behaviour
+    ready = Report(task=0, state=TaskState.RUNNING, ready=True)
+    shop.toy.behaviour = lambda task: runs(task) or replace(ready, task=task.id)
+    shop.toy.run(*((900, 30_000) if then != "crashes" else (90, 5_000)))
+    assert (shop.toy.release()[:2], shop.serving().get("db")) == (end, db)

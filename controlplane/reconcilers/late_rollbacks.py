@@ -1,0 +1,64 @@
+"""Rolls back an update that never became ready, after its release has failed without a rollback.
+
+The clients of a database that is down can fail first, if they are scaled or restarted meanwhile.
+They have no version to return to, and the database must still get its whole deadline.
+"""
+
+from collections.abc import Iterator, Sequence
+
+from controlplane.reconcilers.awaited_databases import unless_it_loses_one
+from controlplane.reconcilers.deadlines import allowed_ms, overdue
+from controlplane.reconcilers.delay_reasons import why_late
+from controlplane.reconcilers.failing import RELAPSE_MS, Failure, has_failed_with_newest, why_failed
+from controlplane.reconcilers.survey import Survey
+from controlplane.state.commands import RollBack
+from controlplane.state.last_tasks import has_succeeded
+from controlplane.state.rollouts import may_return_late
+from controlplane.state.tables import Release, Service
+from orb.spec import FailureAction
+
+
+def late_rollback(survey: Survey, release: Release, services: Sequence[Service]) -> RollBack | None:
+    """The rollback of a failed release for one of its *services*, if one is due and possible."""
+    if any(one.spec.update.failure_action is FailureAction.CONTINUE for one in services):
+        return None  # such a release is meant to fail without one
+    for service, fault in _failures(survey, release, services):
+        back = RollBack(
+            app=release.app,
+            number=release.number,
+            cause=fault.why,
+            failed_replica=fault.replica,
+            service=service.key.service,
+        )
+        is_possible = may_return_late(survey.state, release, back)
+        if is_possible and unless_it_loses_one(survey, release, back) == back:
+            return back
+    return None
+
+
+def _failures(
+    survey: Survey, release: Release, services: Sequence[Service]
+) -> Iterator[tuple[Service, Failure]]:
+    for service in services:
+        is_recent = survey.now - release.status_since <= allowed_ms(service) + RELAPSE_MS
+        if not is_recent or not _is_down_for_update(survey, service):
+            continue
+        places = survey.unsettled.get(service.key, ())
+        failed = [one for one in places if has_failed_with_newest(survey, release, one)]
+        if failed and not service.spec.update.max_failure_ratio:
+            yield service, why_failed(release, failed[0])
+        elif overdue(survey, release, [service], [service]):
+            yield service, why_late(survey, release, service)
+
+
+def _is_down_for_update(survey: Survey, service: Service) -> bool:
+    """Whether it has tried a version that may be rolled back, and that has never worked."""
+    if service.spec.update.failure_action is not FailureAction.ROLLBACK or service.spec.is_job:
+        return False
+    if not service.stops_first or not survey.unsettled.get(service.key):
+        return False
+    each = (survey.state.tasks_in(one.key) for one in survey.state.replicas_in(service.key))
+    tasks = [task for some in each for task in some if task.node]
+    new = [task for task in tasks if task.revision == service.revision]
+    has_worked = any(task.served_since or has_succeeded(task) for task in new)
+    return 0 < len(new) < len(tasks) and not has_worked
