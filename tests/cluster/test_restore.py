@@ -160,14 +160,16 @@ async def test_a_server_that_is_never_restarted_comes_back_too(tmp_path: Path) -
 
 
 async def test_a_node_that_the_copy_lacks_can_be_locked_out(tmp_path: Path) -> None:
+    manifest = tmp_path / "shop.yaml"
+    manifest.write_text("name: shop\nservices: {idle: {image: any, command: 'true', scale: 0}}")
     with a_cluster(tmp_path, ("s1",)) as cluster:
         await patiently(cluster.leader)
         add_node(cluster, "n1")
-        await until_shown(cluster, "n1", "get", "nodes")
+        await done(cluster, "apply", "-d", str(manifest))
         copy_running(tmp_path / "s1", tmp_path / "copy")
         add_node(cluster, "n2")
         await until_shown(cluster, "n2", "get", "nodes")
-        cluster.kill("n2")
+        cluster.terminate("n2")
         await restore(cluster)
 
         await done(cluster, "forget", "--unlisted", "n2", "--yes")
