@@ -8,7 +8,7 @@ homes: by a release that gives them other volumes, or by a deletion.
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import Final
+from typing import Final, NamedTuple
 
 from controlplane.state import indexes, last_uses
 from controlplane.state.former_revisions import is_outgoing
@@ -57,6 +57,18 @@ def _used_at(state: State, key: ReplicaKey, home: NodeName) -> Iterator[Data]:
             yield data
 
 
+class _Held(NamedTuple):
+    """Where the new name of a renamed replica has data."""
+
+    has_own_copies: bool
+    volumes: Sequence[tuple[str, NodeName]]
+
+    def may_draw_away(self, had: Sequence[str], node: NodeName) -> bool:
+        """Whether it has own copies, or gets a volume with data on another node."""
+        added = (there for one, there in self.volumes if one not in had)
+        return self.has_own_copies or any(there != node for there in added)
+
+
 def pass_on(state: State, app: AppKey, before: Sequence[Service]) -> None:
     """Give the own copies of the services that a release removes to those that it adds with the
     same volumes, as in a rename. Only volumes that were shared count, and those of which the new
@@ -76,8 +88,9 @@ def pass_on(state: State, app: AppKey, before: Sequence[Service]) -> None:
             if users[volume]:
                 heir = (name, users[volume] > 1)
                 heirs.setdefault(f"{app.environment}.{app.app}.{volume}", []).append(heir)
+    known: dict[ReplicaKey, _Held] = {}
     for old in (old for old in before if old.key.service in gone and not old.spec.is_global):
-        _pass_on_last_uses(state, old, heirs)
+        _pass_on_last_uses(state, old, heirs, known)
     for key in sorted(state.used_on) if heirs else ():
         data, of, owner = key.rpartition(OF)
         if of and owner in gone and (node := last_uses.node_with(state, key)) is not None:
@@ -90,11 +103,14 @@ def pass_on(state: State, app: AppKey, before: Sequence[Service]) -> None:
 
 
 def _pass_on_last_uses(
-    state: State, old: Service, heirs: Mapping[str, Sequence[tuple[str, bool]]]
+    state: State,
+    old: Service,
+    heirs: Mapping[str, Sequence[tuple[str, bool]]],
+    known: dict[ReplicaKey, _Held],
 ) -> None:
     """Put the data of each replica before the older copies of its new name, also those of other
     volumes, and before the data of volumes that it gets with that name. `note` records no own
-    copies for a service with a single replica."""
+    copies for a service with a single replica. *known* is a cache: hundreds may share a volume."""
     for number in range(1, max(1, old.spec.replicas) + 1):
         for data in last_uses.named(ReplicaKey(*old.key, number), old.spec.task):
             node = last_uses.node_with(state, data.key)
@@ -102,16 +118,24 @@ def _pass_on_last_uses(
             had = (data.name,) if is_own else old.spec.task.local_volumes  # it may wait for others
             for name, _ in heirs.get(data.reported, ()):
                 key = ReplicaKey(*old.key.owner, name, number)
-                if node is not None and _may_be_drawn_away(state, key, had, node):
-                    last_uses.record(state, node, [Use(key=own_key(data.key, name))])
+                own = Use(key=own_key(data.key, name))
+                if node is None or state.used_on.get(own.key) == (node, own):
+                    continue
+                if key not in known:
+                    known[key] = _held(state, key)
+                if known[key].may_draw_away(had, node):
+                    last_uses.record(state, node, [own])
+                    del known[key]
 
 
-def _may_be_drawn_away(state: State, key: ReplicaKey, had: Sequence[str], node: NodeName) -> bool:
-    """Whether a renamed replica has own copies, or gets a volume with data on another node."""
+def _held(state: State, key: ReplicaKey) -> _Held:
     spec = state.services[key.owner].spec.task
-    added = (one for one in spec.local_volumes if one not in had)
-    nodes = (there for one in added for there in last_uses.nodes_of_volume(state, key, spec, one))
-    return node_of(state, key, spec) is not None or any(there != node for there in nodes)
+    volumes = [
+        (one, node)
+        for one in spec.local_volumes
+        for node in last_uses.nodes_of_volume(state, key, spec, one)
+    ]
+    return _Held(node_of(state, key, spec) is not None, volumes)
 
 
 def move_waiting(state: State, before: Sequence[Service]) -> None:
