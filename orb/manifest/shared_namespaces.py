@@ -204,7 +204,7 @@ def _on_the_network_of(service: ServiceSpec, context: Context) -> ServiceSpec:
 def _refuse_tmpfs_of_others(service: ServiceSpec, services: Services, context: Context) -> None:
     """Report a `tmpfs` under `volumes` of a service in `volumes_from`: no engine starts a container
     with it."""
-    for other, _ in _others(service, services, (service.name,)):
+    for other, _ in _others(service, services):
         for mount in other.mounts:
             if mount.kind is MountKind.TMPFS:
                 place = context.place(("services", service.name, "volumes_from"))
@@ -219,7 +219,7 @@ def _with_inherited_mounts(service: ServiceSpec, services: Services) -> Containe
     taken = {mount.target for mount in container.mounts} | set(container.tmpfs)
     taken |= {grant.target for grant in container.files}
     mounts, files, folders = list(container.mounts), list(container.files), dict(container.tmpfs)
-    for other, right in _others(service, services, (service.name,)):
+    for other, right in _others(service, services):
         for mount in other.mounts:
             if mount.kind in _SHARED_KINDS and mount.target not in taken:
                 taken.add(mount.target)
@@ -235,17 +235,19 @@ def _with_inherited_mounts(service: ServiceSpec, services: Services) -> Containe
     return replace(container, mounts=tuple(mounts), files=tuple(files), tmpfs=tmpfs)
 
 
-def _others(
-    service: ServiceSpec, services: Services, seen: tuple[str, ...], right: str = ""
-) -> Iterator[tuple[ContainerSpec, str]]:
-    """The services whose mounts it shares, directly or through others, each with `ro` or not."""
-    for text in service.task.container.volumes_from:
+def _others(service: ServiceSpec, services: Services) -> Iterator[tuple[ContainerSpec, str]]:
+    """The services whose mounts it shares, directly or through others, each with `ro` or not. Only
+    the first path to a service counts; there may be millions."""
+    seen = {service.name}
+    waiting = [(text, "") for text in reversed(service.task.container.volumes_from)]
+    while waiting:
+        text, right = waiting.pop()
         name, _, own = text.partition(":")
-        other = services.get(name)
-        if other is not None and name not in seen:
-            strict = right or ("ro" if own == "ro" else "")
-            yield other.task.container, strict
-            yield from _others(other, services, (*seen, name), strict)
+        if name in services and name not in seen:
+            seen.add(name)
+            other, strict = services[name].task.container, right or ("ro" if own == "ro" else "")
+            yield other, strict
+            waiting += [(each, strict) for each in reversed(other.volumes_from)]
 
 
 def _note_shared_volumes(services: list[ServiceSpec], context: Context) -> None:
