@@ -180,14 +180,13 @@ class Worker:
         service = assignment.replica.owner
         shared = {task: paths.get(service, ()) for task, paths in self._shared.items()}
         own = [one for one in self._runners.values() if one.replica.owner == service]
-        older = [
-            runner
-            for task, runner in self._runners.items()
-            if runner.blocks(assignment, shared.get(task, ()), own, self._listed.get(task))
-        ]
-        if any(runner.may_use_volumes for runner in older):
-            return False
-        tasks = {each.task for each in older}
+        tasks: set[TaskId] = set()
+        # Each waiting task asks ten times a second, and mostly waits for its own service.
+        for task, runner in ({one.task: one for one in own} | self._runners).items():
+            if runner.blocks(assignment, shared.get(task, ()), own, self._listed.get(task)):
+                if runner.may_use_volumes:
+                    return False
+                tasks.add(task)
         tasks |= {
             task
             for task, seen in self._unassigned.items()
