@@ -224,9 +224,8 @@ _WORDS: Final = {ReleaseStatus.PAUSED: "is paused", ReleaseStatus.FAILED: "has f
 def _listed(look: Look, survey: Survey, release: Release) -> str:
     """The phases of the release's services; services that are up to date are left out."""
     phases: list[str] = []
-    going = look.state.apps[release.app].outgoing
     for name in look.state.services_of_app.get(release.app, ()):
-        if name in going:
+        if name in look.state.apps[release.app].outgoing:
             continue
         service = look.state.services[ServiceKey(*release.app, name)]
         count = count_of(look, service)
@@ -235,6 +234,8 @@ def _listed(look: Look, survey: Survey, release: Release) -> str:
             phase = _how_far(look, service, count) + remarks(look.state, service, look.now)
         if held := _held_by_brake(survey, service, release):
             phases.append(f"{name} {phase or _ALL_UPDATED} ({held})")
+        elif phase and len(phases) >= PHASES_MAX:
+            phases.append(name)  # it is only counted, and its obstacle may be costly to find
         elif phase:
             is_problem = count.ready < count.desired  # `status` tells why below
             obstacle = "" if is_problem else _obstacle(look, service, release).message

@@ -4,7 +4,8 @@ A removed service serves until its release is done. If another one takes over it
 on the nodes, as after a rename, it must stop before that. So the successor must find a place first.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import cache
 
 from controlplane.api.look import option_for
 from controlplane.state.cordons import keeps_data_users
@@ -38,6 +39,8 @@ def check_successors(state: State, app: AppKey, spec: AppSpec) -> None:
     beside = {one.key.service: one.spec for one in now}
     stay = {*outgoing(state, app, state.apps[app].release + 1, spec)}
     stay.update(one.name for one in spec.services)
+    running, wanted = cache(lambda: sharers(state, beside, spec)), by_name(spec)
+    why_no_node = cache(lambda name: _why_no_node(state, wanted[name]))
     for old in now:
         if old.key.service in stay:
             continue
@@ -50,10 +53,10 @@ def check_successors(state: State, app: AppKey, spec: AppSpec) -> None:
             if awaited and (new.replicas or new.is_global):
                 why = f"{awaited.node} and most other nodes do not answer"
                 raise _refusal(state, old, new, why, "wait until they do; ")
-            if why := _why_it_cannot_start(state, old.spec, tasks, new):
+            if why := _why_it_cannot_start(state, old.spec, tasks, new, why_no_node):
                 raise _refusal(state, old, new, why)
-        if tasks:
-            _check_switched_on(state, old, beside, spec)
+        if tasks and len(running()) < len(beside):
+            _check_switched_on(state, old, running(), spec)
 
 
 def _check_kept(
@@ -83,13 +86,13 @@ def _check_global(state: State, app: AppKey, spec: AppSpec) -> None:
 
 
 def _check_switched_on(
-    state: State, old: Service, beside: Mapping[str, ServiceSpec], spec: AppSpec
+    state: State, old: Service, running: Mapping[str, ServiceSpec], spec: AppSpec
 ) -> None:
     """Raises Conflict if *old* stops for a service that *spec* switches on, and no node could take
     that. Any node counts, because it may have data of its own there."""
-    running, suitability = sharers(state, beside, spec), Suitability(state.nodes)
+    suitability = Suitability(state.nodes)
     for new in successors(state, old.spec, running, spec):
-        if new.name in beside and new.name not in running:
+        if ServiceKey(*old.key.owner, new.name) in state.services and new.name not in running:
             reasons = [
                 _objection(suitability, new, one, is_open=_may_take(state, one))
                 for one in state.nodes.values()
@@ -150,7 +153,11 @@ def _kept(spec: AppSpec | None, task: Task) -> tuple[str, ...]:
 
 
 def _why_it_cannot_start(
-    state: State, old: ServiceSpec, tasks: Iterable[Task], new: ServiceSpec
+    state: State,
+    old: ServiceSpec,
+    tasks: Iterable[Task],
+    new: ServiceSpec,
+    why_no_node: Callable[[str], str],
 ) -> str:
     """Why a replica of *new* has no node, whatever else ends; empty if each has one. It needs that
     of its data, if it gets this from *old*."""
@@ -158,15 +165,20 @@ def _why_it_cannot_start(
     if not (new.replicas or new.is_global):
         return ""
     if {*new.task.local_volumes}.isdisjoint(old.task.named_volumes):
-        nodes = state.nodes.values()
-        reasons = [_objection(suitability, new, node, is_open=node.schedulable) for node in nodes]
-        return reasons[0] if all(reasons) else ""
+        return why_no_node(new.name)
     held = [task for task in tasks if new.is_global or task.replica.number <= new.replicas]
     homes = [state.nodes[task.node] for task in held if task.node is not None]
     reasons = [
         _objection(suitability, new, node, is_open=keeps_data_users(state, node)) for node in homes
     ]
     return next(filter(None, reasons), "")
+
+
+def _why_no_node(state: State, new: ServiceSpec) -> str:
+    """The objection of the first node, if all nodes have one; else empty."""
+    suitability, nodes = Suitability(state.nodes), state.nodes.values()
+    reasons = [_objection(suitability, new, node, is_open=node.schedulable) for node in nodes]
+    return reasons[0] if all(reasons) else ""
 
 
 def _objection(suitability: Suitability, new: ServiceSpec, node: Node, *, is_open: bool) -> str:
