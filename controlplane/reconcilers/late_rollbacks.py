@@ -2,18 +2,20 @@
 
 The clients of a database that is down can fail first, if they are scaled or restarted meanwhile.
 They have no version to return to, and the database must still get its whole deadline.
+Nobody can pause such a rollback, and no command waits for it, so it takes no risk with data.
 """
 
 from collections.abc import Iterator, Sequence
 
 from controlplane.reconcilers.awaited_databases import unless_it_loses_one
-from controlplane.reconcilers.deadlines import allowed_ms, overdue
+from controlplane.reconcilers.deadlines import allowed_ms, is_at_work, overdue
 from controlplane.reconcilers.delay_reasons import why_late
 from controlplane.reconcilers.failing import RELAPSE_MS, Failure, has_failed_with_newest, why_failed
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.commands import RollBack
 from controlplane.state.last_tasks import has_succeeded
-from controlplane.state.rollouts import may_return_late
+from controlplane.state.restored import risks_data
+from controlplane.state.rollouts import after_rollback, may_return_late
 from controlplane.state.tables import Release, Service
 from orb.spec import FailureAction
 
@@ -22,6 +24,9 @@ def late_rollback(survey: Survey, release: Release, services: Sequence[Service])
     """The rollback of a failed release for one of its *services*, if one is due and possible."""
     if any(one.spec.update.failure_action is FailureAction.CONTINUE for one in services):
         return None  # such a release is meant to fail without one
+    if any(is_at_work(survey, one) for one in services):
+        return None  # it would stop a job halfway
+    state = survey.state
     for service, fault in _failures(survey, release, services):
         back = RollBack(
             app=release.app,
@@ -30,8 +35,10 @@ def late_rollback(survey: Survey, release: Release, services: Sequence[Service])
             failed_replica=fault.replica,
             service=service.key.service,
         )
-        is_possible = may_return_late(survey.state, release, back)
-        if is_possible and unless_it_loses_one(survey, release, back) == back:
+        if not may_return_late(state, release, back):
+            continue
+        is_safe = not risks_data(state, release, after_rollback(state, release, back))
+        if is_safe and unless_it_loses_one(survey, release, back) == back:
             return back
     return None
 

@@ -39,7 +39,7 @@ from controlplane.reconcilers.surplus_tasks import is_joined, may_replace, overt
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.unready_leaders import directed, waits_for_renamed, waits_for_retry
 from controlplane.reconcilers.update_order import in_turn
-from controlplane.reconcilers.updated import keeps_new_version
+from controlplane.reconcilers.updated import has_data, keeps_new_version
 from controlplane.reconcilers.withdrawn import to_replace
 from controlplane.state.bound_paths import own_node, will_return
 from controlplane.state.colocation import leaders_of
@@ -218,12 +218,20 @@ def _never_ready(survey: Survey) -> Iterator[Task]:
         if returns is not None and (service.stops_first or has_crashed):
             due = (place for place in places if _may_return(survey, place, returns))
             new = {service.revision}
-            if release.automatic and not release.paused_by and service.opened != returns:
+            if release.automatic and not release.paused_by and _may_leave(survey, service, returns):
                 new.add(service.opened)  # the failed one, if the rollback waits for a dependency
             for task in chain.from_iterable(place.wanted for place in due):
                 is_new = task.revision in new and task.served_since is None
                 if is_new and survey.now - task.created_at > allowed_ms(service):
                     yield task
+
+
+def _may_leave(survey: Survey, service: Service, old: int) -> bool:
+    """Whether the opened revision may make way for the *old* one: not after it has served data."""
+    state = survey.state
+    tasks = (task for one in state.replicas_in(service.key) for task in state.tasks_in(one.key))
+    has_served = any(task.served_since and task.revision == service.opened for task in tasks)
+    return service.opened != old and not (has_served and has_data(state, service, old))
 
 
 def _may_return(survey: Survey, place: Place, old: int) -> bool:

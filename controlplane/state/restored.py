@@ -7,7 +7,7 @@ from typing import Final
 
 from controlplane.state import counts, diffs, externals, release_tasks, removed_work
 from controlplane.state.commands import UndoRelease
-from controlplane.state.former_revisions import folders_of, is_off, last_done
+from controlplane.state.former_revisions import data_of, folders_of, is_off, last_done
 from controlplane.state.indexes import DISKS_RULES
 from controlplane.state.tables import Release, State
 from controlplane.state.undone_services import beside_others
@@ -329,7 +329,8 @@ def _changed_together(
                 groups.append(changed.union(scaled))
             elif at_fault:  # the changed ones may need them to run
                 groups.append(changed.union(at_fault))
-        groups += _restarting(state, now, specs, unchanged) if unchanged else ()
+        may_blame_others = unchanged and not risks_data(state, now, back)
+        groups += _restarting(state, specs, unchanged) if may_blame_others else ()
     disks = state.rules >= DISKS_RULES
     for spec in (good.spec, now.spec):
         if (ties := ties_of(spec.services, disks=disks)) is not None:
@@ -341,21 +342,23 @@ def _changed_together(
 
 
 def _restarting(
-    state: State, now: Release, specs: Sequence[AppSpec], names: set[str]
+    state: State, specs: Sequence[AppSpec], names: set[str]
 ) -> Iterator[frozenset[str]]:
-    """The changes that have restarted these unchanged services, each with them. Not those of a
-    service with data and another image: it has not failed, and may have converted its data."""
-    images = {one.name: one.task.container.image for one in specs[0].services}
-    upgraded = {
-        one.name
-        for one in now.spec.services
-        if images.get(one.name) not in {None, one.task.container.image}
-        if state.services[ServiceKey(*now.app, one.name)].is_stateful or folders_of(one)
-    }
+    """The changes that have restarted these unchanged services, each with them."""
     for old, new in pairwise(specs):
-        restarted = names.intersection(release_tasks.restarted(old, new, (), state.rules))
-        if restarted and upgraded.isdisjoint(changed := _changed(state, old, new)):
-            yield changed | restarted
+        if restarted := names.intersection(release_tasks.restarted(old, new, (), state.rules)):
+            yield _changed(state, old, new) | restarted
+
+
+def risks_data(state: State, now: Release, back: AppSpec) -> bool:
+    """Whether a service with data has another name, image or data in *back*. It may have converted
+    the data, even without becoming ready, or have written where the old one does not look."""
+    had = {one.name: (one.task.container.image, {*data_of(one.task)}) for one in back.services}
+    return any(
+        had.get(one.name) != (one.task.container.image, {*data_of(one.task)})
+        for one in now.spec.services
+        if state.services[ServiceKey(*now.app, one.name)].is_stateful or folders_of(one)
+    )
 
 
 def _with_other_counts(now: AppSpec, back: AppSpec) -> set[str]:

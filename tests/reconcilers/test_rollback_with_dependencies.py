@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from controlplane.state.commands import RestartServices, Steering, SteerRollout
+from controlplane.state.commands import ReportTasks, RestartServices, Steering, SteerRollout
 from orb.lifecycle import ReleaseStatus, TaskState
 from orb.spec import Condition, Dependency, FailureAction, Mode, RestartCondition
 from orb.work import Report
@@ -143,3 +143,60 @@ def test_a_client_that_fails_first_does_not_prevent_the_rollback(then, rules, en
     shop.toy.behaviour = lambda task: runs(task) or replace(ready, task=task.id)
     shop.toy.run(*((900, 30_000) if then != "crashes" else (90, 5_000)))
     assert (shop.toy.release()[:2], shop.serving().get("db")) == (end, db)
+
+
+def running(shop, name):
+    tasks = (task for task in shop.toy.state.tasks.values() if task.wanted)
+    return [shop.version(task) for task in tasks if task.replica.service == name]
+
+
+@pytest.mark.parametrize(
+    ("words", "image", "version"),
+    [
+        ("db:x:1", "db:2", "2"),
+        ("db:x:1", "db:2", "hangs"),
+        ("pg:x:1", "db:2", "2"),
+        ("db:z:1", "db", "2"),
+    ],
+)
+def test_no_failure_after_a_restart_takes_back_an_upgrade_of_data(words, image, version):
+    api = server("api::1", "1", Dependency(service="cache", restart=True))
+    shop = Shop().apply(api, server("cache::1", "1"), server("db:x:1", "1"), server("web::1", "1"))
+    shop.broken, db = ("api", 2), server(words, version, image=image)
+    shop.apply(api, server("cache::1", "2"), db, server("web::1", "hangs")).play(["wait"])
+    assert (shop.toy.release()[:2], running(shop, db.name)) == (
+        (2, ReleaseStatus.FAILED),
+        [version],
+    )
+
+
+def test_a_failed_restart_keeps_the_upgrade_of_an_earlier_release():
+    api = server("api::1", "1", Dependency(service="cache", restart=True))
+    shop = Shop().apply(api, server("cache::1", "1"), server("db:x:1", "1"))
+    shop.broken, db = ("api", 3), server("db:x:1", "2", image="db:2")
+    shop.toy.apply_app(api, server("cache::1", "2"), db)
+    assert shop.apply(api, server("cache::1", "3"), db).serving() == {"cache": "3", "db": "2"}
+
+
+def test_a_late_rollback_stops_no_job():
+    api = server("api::1", "1")
+    shop = Shop().apply(api, job("migrate::1", "1"), server("web::1", "1"))
+    shop.apply(api, job("migrate::1", "hangs"), server("web::1", "hangs"))
+    shop.broken = ("api", 3)
+    shop.toy.do(RestartServices(app=SHOP, services=("api",)))
+    shop.toy.run(60, 5_000)
+    assert running(shop.play(["wait"]), "migrate") == ["hangs"]
+
+
+def test_a_paused_rollback_lets_an_updated_database_recover():
+    def app(version, web):
+        return server("db:x:1", version, MIGRATE), job("migrate::1", version), server("web::1", web)
+
+    shop = Shop().apply(*app("1", "1"))
+    shop.broken = ("migrate", 3)
+    shop.apply(*app("2", "hangs"))
+    (db,) = (one for one in shop.toy.state.tasks.values() if one.ready)
+    shop.toy.do(ReportTasks(node=db.node, reports=(failed(db),)))
+    shop.version = lambda task: Shop.version(shop, task).replace("2", "hangs")
+    shop.play(["wait", "wait"])
+    assert (shop.toy.release()[:2], running(shop, "db")) == ((3, ReleaseStatus.PAUSED), ["hangs"])
