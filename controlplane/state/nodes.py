@@ -175,6 +175,8 @@ def remove(state: State, stamp: Stamp, command: RemoveNode) -> Answer:
 def _withdraw(state: State, stamp: Stamp, name: NodeName) -> Answer:
     if name in state.nodes:
         return Refused(f"{name} is a node of the cluster; remove it with `orbctl forget {name}`")
+    if state.rules < forgotten.FORGETTING_RULES:
+        return Refused("certificates can be withdrawn once all servers are upgraded")
     forgotten.note(state, name)
     _record(state, stamp, "node.removed", name, "may not join with its present certificates")
     return Applied(number=0)

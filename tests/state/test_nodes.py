@@ -263,3 +263,7 @@ def test_the_certificates_of_an_unlisted_node_are_withdrawn_only_on_request() ->
     )
     assert do(state, RemoveNode(node="n2", unlisted=True)) == Applied(number=0)
     assert ([*state.nodes], state.forgotten) == (["n1"], {"n2": LATER})
+    state.rules = 2
+    assert do(state, RemoveNode(node="n3", unlisted=True)) == Refused(
+        "certificates can be withdrawn once all servers are upgraded"
+    )
