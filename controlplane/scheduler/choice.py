@@ -38,7 +38,7 @@ def place(room: Room, request: PlacementRequest, count: int) -> list[int]:
 
 def _place_at_once(room: Room, request: PlacementRequest, count: int) -> list[int]:
     rows: list[int] = []
-    for mask in by_disk(room, admitted(room, request, room.all), room.all):
+    for mask in by_disk(room, request, admitted(room, request, room.all), room.all):
         if len(rows) < count and len(filled := fill(room, request, mask, count - len(rows))):
             room.take_many(request, filled)
             rows += filled.tolist()

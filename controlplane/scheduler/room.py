@@ -111,6 +111,14 @@ class Room:
             self._keys[demand.kinds] = keys
         return keys if not demand.volumes else keys + LACKING * self._lacking(demand.volumes)
 
+    def with_data(self, demand: Demand) -> Mask:
+        """The rows that report one of its volumes, except those of file servers and plugins."""
+        mask: Mask = np.zeros(len(self.candidates.names), np.bool_)
+        for volume in demand.volumes:
+            if volume not in demand.remote_volumes:
+                mask[self._rows_with(volume)] = True
+        return mask
+
     def _lacking(self, volumes: tuple[str, ...]) -> Mask:
         found = np.zeros(len(self.candidates.names), np.int64)
         for volume in volumes:

@@ -29,18 +29,22 @@ def group_counts(groups: Groups, counts: Ints) -> Ints:
     return np.bincount(groups.code, weights=counts, minlength=len(groups.names)).astype(np.int64)
 
 
-def by_disk(room: Room, mask: Mask, at: slice) -> tuple[Mask, ...]:
-    """The parts of *mask* in order. Rows with a full disk come last: a task rarely starts there."""
+def by_disk(room: Room, request: PlacementRequest, mask: Mask, at: slice) -> tuple[Mask, ...]:
+    """The parts of *mask* in order. Rows with a full disk come last: a task rarely starts there.
+    Not those with its data, because it would start empty elsewhere."""
     full = room.candidates.disk_full[at]
-    if full.any() and (others := mask & ~full).any():
-        return others, mask & full
-    return (mask,)
+    if len(mask) == 1 or not full.any():
+        return (mask,)
+    if request.demand.volumes:
+        full = full & ~room.with_data(request.demand)[at]
+    others = mask & ~full
+    return (others, mask & full) if others.any() else (mask,)
 
 
 def best(room: Room, request: PlacementRequest, mask: Mask, at: slice) -> int | None:
     """The first of the rows that *mask* (over *at*) allows; None if it allows none."""
     room.census(request)  # count neighbours before adding the new task
-    mask = by_disk(room, mask, at)[0]
+    mask = by_disk(room, request, mask, at)[0]
     # A global service has one row for each task: reading all rows each time would be quadratic.
     counts = neighbour_counts(room, request) if len(mask) > 1 else None
     if counts is not None:

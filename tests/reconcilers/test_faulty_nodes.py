@@ -6,10 +6,12 @@ import pytest
 
 from controlplane.state.commands import RegisterNode
 from orb.lifecycle import Availability, ReleaseStatus
-from tests.factories import a_service_spec, a_task_spec, some_resources
+from orb.spec import VolumeSpec
+from tests.factories import a_service_spec, a_task_spec, a_volume, some_resources
 from tests.reconcilers.settling import failed, runs_well
 from tests.reconcilers.test_joiners import Real, a_cluster
 from tests.reconcilers.test_shared_folders import STOP_FIRST
+from tests.reconcilers.volume_histories import ANONYMOUS
 
 
 def refusing(*nodes, path_missing=False):
@@ -73,3 +75,37 @@ def test_such_a_node_gets_only_tasks_that_fit_on_no_other(replicas, counts):
     cluster.apply_app(a_service_spec("web", replicas=replicas, task=task))
     cluster.run(1)
     assert [len(cluster.state.tasks_at(node)) for node in cluster.state.nodes] == counts
+
+
+def with_volumes(**volumes):
+    """New servers, whose nodes report these volumes. The disk of n2 is read-only."""
+    cluster = Real(nodes=5)
+    for node, volume in volumes.items():
+        facts = replace(cluster.state.nodes[node].facts, volumes=(f"default.shop.{volume}",))
+        cluster.do(RegisterNode(facts=facts))
+    make_read_only(cluster, "n2")
+    return cluster
+
+
+def nodes_of(cluster, replicas, mount):
+    cluster.apply_app(a_service_spec("db", replicas=replicas, mounts=(mount,)))
+    cluster.run(1)
+    return [task.node for task in cluster.state.tasks.values()]
+
+
+@pytest.mark.parametrize("replicas", [2, 3, 4])
+def test_a_volume_that_only_the_node_knows_counts_before_its_disk(replicas):
+    cluster = with_volumes(n2="x", n3="x", n4="x")
+    assert sorted(nodes_of(cluster, replicas, a_volume("x"))) == sorted(
+        ["n2", "n3", "n4", "n1"][:replicas]
+    )
+
+
+def test_so_does_an_anonymous_volume():
+    cluster = with_volumes(n2="db.1.data-bd47413b", n1="db.2.data-bd47413b")
+    assert nodes_of(cluster, 2, ANONYMOUS) == ["n2", "n1"]
+
+
+def test_the_volume_of_a_file_server_does_not():
+    volume = VolumeSpec(name="x", driver_opts={"type": "nfs", "o": "addr=files", "device": ":/x"})
+    assert nodes_of(with_volumes(n2="x"), 1, replace(a_volume("x"), volume=volume)) == ["n1"]
