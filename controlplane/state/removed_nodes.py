@@ -57,9 +57,17 @@ def awaited_by(state: State, task: Task) -> NodeName | None:
     """The removed node for which a task of an older version still waits, after a release has given
     its replica other volumes. Elsewhere, that version would serve with empty ones."""
     keys = [data.key for data in named(task.replica, state.spec_of(task))]
-    if any(key in state.used_on for key in keys):
+    if not keys or any(key in state.used_on for key in keys) or _is_added(state, task):
         return None
     return next(filter(None, map(volumes_away(state).get, keys)), None)
+
+
+def _is_added(state: State, task: Task) -> bool:
+    """Whether it is the first task of a replica that was added during the release. Scaling down has
+    given up the data of its number."""
+    is_first = len(state.tasks_of_replica.get(task.replica, ())) == 1
+    is_waiting = is_first and task.node is None
+    return is_waiting and task.created_at > state.services[task.replica.owner].since
 
 
 def still_awaited(state: State, old: Service, replica: Replica) -> NodeName | None:

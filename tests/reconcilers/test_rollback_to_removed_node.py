@@ -1,8 +1,11 @@
 """A failed release does not end the wait for a removed node with data."""
 
+from dataclasses import replace
+
 import pytest
 
-from tests.reconcilers.rejoin_histories import Fleet
+from orb.spec import FailureAction
+from tests.reconcilers.rejoin_histories import Fleet, service
 
 
 def nodes(fleet):
@@ -64,3 +67,12 @@ def test_a_renamed_service_that_gets_another_volume_leaves_no_empty_copy_of_the_
     fleet = Fleet().play(["apply db:x:1", "forget", "apply pg:x:1", "apply pg:y:1"])
     assert fleet.copies == {("n1", "default.shop.x"), ("n2", "default.shop.y")}
     assert nodes(fleet.play(["join", "apply pg:x:1"])) == {"pg/1": "n1"}
+
+
+@pytest.mark.parametrize("volumes", ["x", "xy", "y"])
+def test_scaling_gives_the_data_up_while_a_release_is_paused(volumes):
+    fleet, broken = Fleet().play(["apply db:x:3", "forget 3"]), service(f"db:{volumes}!:3")
+    pauses = replace(broken.update, failure_action=FailureAction.PAUSE)
+    fleet.toy.apply_app(replace(broken, update=pauses))
+    assert nodes(fleet.play(["wait", "wait"]))["db/3"] is None
+    assert nodes(fleet.play(["scale 2", "scale 3"])) == {"db/1": "n1", "db/2": "n2", "db/3": "n4"}
