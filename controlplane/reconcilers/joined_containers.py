@@ -19,6 +19,7 @@ from controlplane.reconcilers.replica_tasks import (
     stops_first,
 )
 from controlplane.reconcilers.replicas import FINDS_ROOM_MS
+from controlplane.reconcilers.reversed_joins import closes_circle
 from controlplane.reconcilers.scaled_leaders import may_switch, should_switch
 from controlplane.reconcilers.split_data import cannot_follow
 from controlplane.reconcilers.stranded_sidecars import moves_to_sidecars
@@ -67,6 +68,7 @@ def joiners(survey: Survey) -> Iterator[CreateTasks | StopTasks]:
         successors = [_successor(survey, leader) for leader in leaders]
         beside = waiting or tuple(task.id for task in successors if task is not None)
         is_bound = any(cannot_follow(survey.state, task, beside) for task in living)
+        is_bound = is_bound or closes_circle(survey.state, place, beside)
         must_wait = survey.now < next_try_at(place) or cannot_stop(survey, found)
         if len(beside) < len(leaders) or is_bound or must_wait:
             continue

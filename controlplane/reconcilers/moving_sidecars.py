@@ -12,11 +12,25 @@ from orb.ids import AppKey
 
 
 def stays_behind(survey: Survey, task: Task) -> bool:
-    """Whether an old task runs next to its successor until the release is done."""
+    """Whether an old task runs next to its successor until the release is done, or until
+    those that leave its container have been replaced."""
     service = survey.state.services[task.replica.owner]
-    if service.stops_first or not is_in_removed(survey, task):
+    if service.stops_first or not (is_in_removed(survey, task) or _is_being_left(survey, task)):
         return False
     return not survey.left_data(service, task.revision)  # others may wait for that data
+
+
+def _is_being_left(survey: Survey, task: Task) -> bool:
+    """Whether an old task still holds a ready one of a service that no longer joins it. One that
+    stops first does not count: its update may wait for the room or the ports of this task."""
+    state, name = survey.state, task.replica.service
+    if task.revision == state.services[task.replica.owner].revision:
+        return False
+    return any(
+        joined_by(state.spec_of(other).container).get(name, VOLUMES_FROM) != VOLUMES_FROM
+        for other in survey.former_joiners.get(task.id, ())
+        if not state.services[other.replica.owner].stops_first
+    ) and not lacks_room(survey, task.replica.owner.owner)
 
 
 def is_in_removed(survey: Survey, task: Task) -> bool:

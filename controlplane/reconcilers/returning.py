@@ -11,6 +11,7 @@ from controlplane.reconcilers.replica_tasks import (
     has_used_up_attempts,
     is_over,
 )
+from controlplane.reconcilers.reversed_joins import has_none_to_join
 from controlplane.reconcilers.single_sidecars import single_sidecar
 from controlplane.reconcilers.updated import has_data, keeps_new_version
 from controlplane.state.diffs import by_name
@@ -42,7 +43,8 @@ def returns_to(
     """
     is_forbidden = is_forbidden_copy(state, place.service, revision, place.number)
     is_updated = keeps_new_version(state, place.replica.key, revision)
-    if is_forbidden or is_updated or has_finished_with(state, place, revision, now):
+    is_alone = has_none_to_join(state, place, revision)
+    if is_forbidden or is_updated or is_alone or has_finished_with(state, place, revision, now):
         return False
     if _has_left_withdrawn(state, place) and not has_data(state, place.service, revision):
         return True

@@ -10,6 +10,7 @@ from controlplane.reconcilers.data_moves import given_up, leaving
 from controlplane.reconcilers.paused_exchange import exchanges
 from controlplane.reconcilers.replica_tasks import Place, needs_no_more, place
 from controlplane.reconcilers.returning import has_finished_with, replaces_beside_old, returns_to
+from controlplane.reconcilers.reversed_joins import former_joiners
 from controlplane.reconcilers.sweep import SweepResult, sweep
 from controlplane.reconcilers.task_survey import TaskSurvey
 from controlplane.reconcilers.unmet_placement import old_homes
@@ -138,6 +139,11 @@ class Survey(TaskSurvey):
             for each in service.spec.depends_on
             if each.condition is Condition.COMPLETED
         }
+
+    @cached_property
+    def former_joiners(self) -> Mapping[TaskId, Sequence[Task]]:
+        """Ready tasks that join others than their newest revision does, by joined task."""
+        return former_joiners(self.state, chain.from_iterable(self.kept.values()))
 
     @cached_property
     def drains(self) -> bool:

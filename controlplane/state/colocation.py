@@ -204,9 +204,14 @@ def _closes_circle(state: State, follower: Task, leader: Task) -> bool:
     """Whether *leader* has joined the replica of *follower*, directly or not, as when a release
     reverses who joins whom. Each would then replace its task to follow the other, without end."""
     is_joined = leader.replica.service in joined_by(state.spec_of(follower).container)
-    above = [leader.id] if is_joined and state.rules >= NO_CIRCLES_RULES else []
+    return is_joined and is_barred_for(state, leader, follower.replica)
+
+
+def is_barred_for(state: State, leader: Task, key: ReplicaKey) -> bool:
+    """Whether no task of a replica may join *leader*, because that has joined the replica."""
+    above = [leader.id] if state.rules >= NO_CIRCLES_RULES else []
     for task in (state.tasks[name] for name in above):
-        if task.replica == follower.replica:
+        if task.replica == key:
             return True
         names = joined_by(state.spec_of(task).container) if task.beside else ()
         joined = filter(None, map(state.tasks.get, task.beside))

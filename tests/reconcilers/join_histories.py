@@ -2,7 +2,8 @@
 
 `web:vpn:db,log:x` is a service that joins the network of `vpn` and the volumes of `db` and `log`.
 Its letters: `x` has a volume, `!` crashes, `2` has two replicas, `s` stops first, `p` pauses after
-a failure, and `=` keeps its image.
+a failure, `t` has steps, `d` depends on those that it joins, as a manifest makes it, and `=` keeps
+its image.
 """
 
 import asyncio
@@ -17,7 +18,8 @@ from orb.container import Networking
 from orb.errors import Conflict
 from orb.ids import AppKey
 from orb.lifecycle import Availability
-from orb.spec import FailureAction, UpdateConfig
+from orb.spec import Dependency, FailureAction, UpdateConfig
+from orb.traffic import RolloutSpec
 from tests.factories import a_service_spec, a_volume, some_resources
 from tests.reconcilers.settling import failed
 from tests.reconcilers.test_joiners import Real
@@ -42,7 +44,12 @@ def service(words, version):
         networking=Networking(mode=network and f"service:{network}"),
         volumes_from=tuple(filter(None, volumes.split(","))),
     )
-    return replace(spec, task=replace(spec.task, container=container))
+    return replace(
+        spec,
+        task=replace(spec.task, container=container),
+        depends_on=tuple(Dependency(service=one) for one in joined_by(container) if "d" in letters),
+        rollout=RolloutSpec(steps=(50, 100)) if "t" in letters else None,
+    )
 
 
 @dataclass

@@ -2,9 +2,11 @@
 
 import pytest
 
-from orb.lifecycle import ReleaseStatus
+from orb.lifecycle import ReleaseStatus, TaskState
 from orb.validate.app import conflicts
+from orb.work import Report
 from tests.reconcilers.join_histories import Joins, history, service
+from tests.reconcilers.test_joiners import breaks, newest
 
 
 def test_a_service_and_its_sidecar_change_roles():
@@ -18,6 +20,7 @@ def test_a_service_and_its_sidecar_change_roles():
         ["apply a d:a b:d c:b", "apply c d:c"],
         ["apply d:::2 c:d::=2 b:c::=2", "apply c:::=2! b:c::=2 d:b::2"],
         ["apply b:::= d:::= c:d:b", "apply d:::= b::d c::b"],
+        ["apply b a:b::dt", "apply a:::t b:a::d"],
         *map(history, range(10)),
     ],
     ids=", ".join,
@@ -35,3 +38,28 @@ def test_all_services_run_after_each_step(steps):
 def test_a_chain_has_a_limit(count, messages):
     words = ("s0", *(f"s{n}:s{n - 1}" for n in range(1, count)))
     assert [one.message for one in conflicts(tuple(service(one, 1) for one in words))] == messages
+
+
+@pytest.mark.parametrize("step", ["apply vpn web", "apply other vpn web:other::d"])
+def test_a_container_stays_until_the_service_that_leaves_it_is_replaced(step):
+    joins = Joins().play("apply vpn web:vpn::d")
+
+    def starts_slowly(task):
+        is_new = (task.replica.service, task.revision) == ("web", 2)
+        return Report(task=task.id, state=TaskState.STARTING) if is_new else None
+
+    joins.toy.behaviour = starts_slowly
+    joins.begin(step)
+    joins.toy.run(60, step_ms=5_000)
+    assert joins.down() == []
+    joins.play().toy.run(100, step_ms=5_000)
+    assert {task.revision for task in joins.toy.state.tasks.values() if not task.ended} == {2}
+
+
+def test_a_pause_brings_back_no_version_that_would_wait_for_its_own_sidecar():
+    joins = Joins().play("apply b a:b::dpx")
+    joins.begin("apply a:::px b:a::d")
+    joins.toy.run(20, step_ms=2_000)
+    joins.toy.behaviour = breaks(newest(joins.toy, "a/1").id)
+    joins.toy.run(100, step_ms=5_000)
+    assert (joins.down(), joins.toy.release()[1]) == ([], ReleaseStatus.PAUSED)
