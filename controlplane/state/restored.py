@@ -10,7 +10,7 @@ from controlplane.state.commands import UndoRelease
 from controlplane.state.former_revisions import data_of, folders_of, is_off, last_done
 from controlplane.state.indexes import DISKS_RULES
 from controlplane.state.tables import Release, State
-from controlplane.state.undone_services import beside_others
+from controlplane.state.undone_services import beside_others, in_circle_with
 from orb.colocation import ties_of
 from orb.combined_specs import limited, needed_by, with_services
 from orb.equivalent_specs import means_the_same
@@ -338,7 +338,8 @@ def _changed_together(
     found = frozenset(names)
     while more := frozenset().union(*(group for group in groups if group & found)) - found:
         found |= more
-    return found
+    circle = in_circle_with(now.spec, back, found) if state.rules >= SCALES_BACK_RULES else ()
+    return _changed_together(state, good, now, back, {*names, *circle}) if circle else found
 
 
 def _restarting(

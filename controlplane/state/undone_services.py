@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 from typing import Final
 
-from orb.combined_specs import aligned, by_name, limited
+from orb.combined_specs import aligned, by_name, limited, needed_by, with_services
 from orb.contents import FileKind, SecretSpec
 from orb.spec import AppSpec, ServiceSpec
 
@@ -71,3 +71,15 @@ def _renamed(service: ServiceSpec, new: _Names) -> ServiceSpec:
     )
     task = replace(service.task, container=replace(container, files=files))
     return replace(service, task=task, ingress=ingress)
+
+
+def in_circle_with(now: AppSpec, then: AppSpec, names: Collection[str]) -> set[str]:
+    """The other services whose new dependencies would close a circle, if only *names* returned."""
+    had, mixed = by_name(then.services), by_name(with_services(now, then, names).services)
+    found: set[str] = set()
+    for name in {*needed_by(names, mixed)}.difference(names):
+        old = {one.service for one in had[name].depends_on} if name in had else set()
+        added = (one.service for one in mixed[name].depends_on if one.service not in old)
+        if name in needed_by(added, mixed):
+            found.add(name)
+    return found

@@ -1,8 +1,11 @@
 """Releases may change which container joins which, in any direction."""
 
+from dataclasses import replace
+
 import pytest
 
 from orb.lifecycle import ReleaseStatus, TaskState
+from orb.spec import Dependency
 from orb.validate.app import conflicts
 from orb.work import Report
 from tests.reconcilers.join_histories import Joins, history, service
@@ -63,3 +66,18 @@ def test_a_pause_brings_back_no_version_that_would_wait_for_its_own_sidecar():
     joins.toy.behaviour = breaks(newest(joins.toy, "a/1").id)
     joins.toy.run(100, step_ms=5_000)
     assert (joins.down(), joins.toy.release()[1]) == ([], ReleaseStatus.PAUSED)
+
+
+def test_a_rollback_takes_along_a_service_that_would_wait_in_a_circle():
+    def after(other, spec):
+        return replace(spec, depends_on=(Dependency(service=other),))
+
+    toy, bad = Joins().play().toy, service("a:::s!", 1)
+    toy.apply_app(after("b", service("a:::s", 0)), service("b", 0))
+    toy.run(100, step_ms=10_000)
+    toy.apply_app(bad, service("b", 0))
+    toy.run(1)
+    toy.apply_app(bad, after("a", service("b", 1)))
+    toy.run(200, step_ms=5_000)
+    assert toy.living() == ["a/1@n1 r4 RUNNING", "b/1@n1 r1 RUNNING"]
+    assert toy.release() == (4, ReleaseStatus.DONE, "")
