@@ -290,13 +290,13 @@ def without_failed(state: State, good: Release, now: Release, spec: AppSpec, nam
     """The app with the failed service restored to *spec*, the one of the *good* release, together
     with services that were changed with it or must be on its node. Changes of others stay, unless
     they need a service that has taken over the data of one that returns."""
-    part = with_services(now.spec, spec, _changed_together(state, good, now, spec, {name}))
+    part = with_services(now.spec, spec, _returning(state, good, now, spec, {name}))
     heirs = heirs_in(state, part, now.spec, spec)
     if not heirs:
         return part
     has = diffs.by_name(now.spec)
     users = (one for one in has if heirs.intersection(needed_by([one], has)))
-    return with_services(now.spec, spec, _changed_together(state, good, now, spec, {name, *users}))
+    return with_services(now.spec, spec, _returning(state, good, now, spec, {name, *users}))
 
 
 def _between(state: State, good: Release, now: Release) -> list[Release]:
@@ -304,9 +304,21 @@ def _between(state: State, good: Release, now: Release) -> list[Release]:
     return [kept[number] for number in sorted(kept) if good.number <= number <= now.number]
 
 
+def _returning(
+    state: State, good: Release, now: Release, back: AppSpec, names: Collection[str]
+) -> frozenset[str]:
+    """The services that return with these, also those that would wait for them in a circle."""
+    found = _changed_together(state, good, now, back, names)
+    if state.rules < SCALES_BACK_RULES or not (circle := in_circle_with(now.spec, back, found)):
+        return found
+    wider = _returning(state, good, now, back, {*names, *circle})
+    # The others have not failed, and may already serve with converted data.
+    return wider if (_at_risk(state, now, back) - found).isdisjoint(wider) else found
+
+
 def _changed_together(
     state: State, good: Release, now: Release, back: AppSpec, names: Collection[str]
-) -> Collection[str]:
+) -> frozenset[str]:
     specs = [with_current_secrets(state, one) for one in _between(state, good, now)]
     groups = [_changed(state, old, new) for old, new in pairwise(specs)]
     if state.rules >= SCALES_BACK_RULES:
@@ -338,8 +350,7 @@ def _changed_together(
     found = frozenset(names)
     while more := frozenset().union(*(group for group in groups if group & found)) - found:
         found |= more
-    circle = in_circle_with(now.spec, back, found) if state.rules >= SCALES_BACK_RULES else ()
-    return _changed_together(state, good, now, back, {*names, *circle}) if circle else found
+    return found
 
 
 def _restarting(
@@ -354,12 +365,17 @@ def _restarting(
 def risks_data(state: State, now: Release, back: AppSpec) -> bool:
     """Whether a service with data has another name, image or data in *back*. It may have converted
     the data, even without becoming ready, or have written where the old one does not look."""
+    return bool(_at_risk(state, now, back))
+
+
+def _at_risk(state: State, now: Release, back: AppSpec) -> set[str]:
     had = {one.name: (one.task.container.image, {*data_of(one.task)}) for one in back.services}
-    return any(
-        had.get(one.name) != (one.task.container.image, {*data_of(one.task)})
+    return {
+        one.name
         for one in now.spec.services
         if state.services[ServiceKey(*now.app, one.name)].is_stateful or folders_of(one)
-    )
+        if had.get(one.name) != (one.task.container.image, {*data_of(one.task)})
+    }
 
 
 def _with_other_counts(now: AppSpec, back: AppSpec) -> set[str]:

@@ -200,3 +200,12 @@ def test_a_paused_rollback_lets_an_updated_database_recover():
     shop.version = lambda task: Shop.version(shop, task).replace("2", "hangs")
     shop.play(["wait", "wait"])
     assert (shop.toy.release()[:2], running(shop, "db")) == ((3, ReleaseStatus.PAUSED), ["hangs"])
+
+
+@pytest.mark.parametrize(("words", "image"), [("web::1", "db:2"), ("web:y:1", "db")])
+def test_a_reversed_dependency_takes_back_no_upgrade_of_data(words, image):
+    others, bad = (server("db:x:1", "1"), server(words, "1")), server("api::1", "hangs")
+    shop = Shop().apply(server("api::1", "1", Dependency(service="web")), *others)
+    web = server(words, "2", Dependency(service="api"), image="db:2")
+    shop.apply(bad, *others).apply(bad, server("db:x:1", "2", image=image), web).play(["wait"])
+    assert shop.serving() == {"api": "1", "db": "2", "web": "2"}
