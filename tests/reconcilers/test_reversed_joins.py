@@ -81,3 +81,8 @@ def test_a_rollback_takes_along_a_service_that_would_wait_in_a_circle():
     toy.run(200, step_ms=5_000)
     assert toy.living() == ["a/1@n1 r4 RUNNING", "b/1@n1 r1 RUNNING"]
     assert toy.release() == (4, ReleaseStatus.DONE, "")
+
+
+def test_a_pause_brings_back_a_version_whose_old_chain_still_runs():
+    joins = Joins().play("apply c b:c::d= a:b::dps", "apply a:::ps! c:a::d b:c::d=")
+    assert (joins.down(), joins.toy.release()[1]) == ([], ReleaseStatus.PAUSED)
