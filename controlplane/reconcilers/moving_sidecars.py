@@ -5,6 +5,7 @@ back if the release fails. So it must not lose its sidecars replica by replica.
 """
 
 from controlplane.reconcilers.survey import NO_NODE_MS, Survey
+from controlplane.state.colocation import followers
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.tables import Task
 from orb.colocation import VOLUMES_FROM, joined_by
@@ -14,10 +15,30 @@ from orb.ids import AppKey
 def stays_behind(survey: Survey, task: Task) -> bool:
     """Whether an old task runs next to its successor until the release is done, or until
     those that leave its container have been replaced."""
+    holds = _is_being_left(survey, task) or holds_only_left(survey, task)
+    return (holds or is_in_removed(survey, task)) and _may_stay(survey, task)
+
+
+def _may_stay(survey: Survey, task: Task) -> bool:
+    """Not with data that its service gives up: others may wait for that."""
     service = survey.state.services[task.replica.owner]
-    if service.stops_first or not (is_in_removed(survey, task) or _is_being_left(survey, task)):
+    return not service.stops_first and not survey.left_data(service, task.revision)
+
+
+def holds_only_left(survey: Survey, task: Task) -> bool:
+    """Whether each chain of sidecars of an old task leads to one that stays for a service that
+    leaves it. That can last for all steps of that service, so no update waits for it."""
+    state = survey.state
+    if not survey.former_joiners or task.revision == state.services[task.replica.owner].revision:
         return False
-    return not survey.left_data(service, task.revision)  # others may wait for that data
+    found = [task]
+    for one in found:
+        others = (each for key in followers(state, one.replica) for each in state.tasks_in(key))
+        inside = [each for each in others if each.wanted and each.node and one.id in each.beside]
+        if not inside and not (_is_being_left(survey, one) and _may_stay(survey, one)):
+            return False
+        found += [each for each in inside if each not in found]
+    return len(found) > 1
 
 
 def _is_being_left(survey: Survey, task: Task) -> bool:
@@ -30,7 +51,19 @@ def _is_being_left(survey: Survey, task: Task) -> bool:
         joined_by(state.spec_of(other).container).get(name, VOLUMES_FROM) != VOLUMES_FROM
         for other in survey.former_joiners.get(task.id, ())
         if not state.services[other.replica.owner].stops_first
-    ) and not lacks_room(survey, task.replica.owner.owner)
+    ) and not (lacks_room(survey, task.replica.owner.owner) or _holds_left_data(survey, task))
+
+
+def _holds_left_data(survey: Survey, task: Task) -> bool:
+    """Whether it, or a container that it keeps from stopping, has data that others may wait for."""
+    state, found = survey.state, [task]
+    for one in found:
+        service = state.services.get(one.replica.owner)
+        if service is not None and survey.left_data(service, one.revision):
+            return True
+        joined = filter(None, map(state.tasks.get, one.beside))
+        found += [each for each in joined if each.wanted and each not in found]
+    return False
 
 
 def is_in_removed(survey: Survey, task: Task) -> bool:

@@ -19,6 +19,7 @@ from controlplane.reconcilers.fitting import (
 )
 from controlplane.reconcilers.growing import one_per_node
 from controlplane.reconcilers.heirs import stopping_for_heirs
+from controlplane.reconcilers.moving_sidecars import holds_only_left
 from controlplane.reconcilers.named_data import why_data_is_away
 from controlplane.reconcilers.new_sharers import without_unfit_sharers
 from controlplane.reconcilers.replica_tasks import (
@@ -358,7 +359,7 @@ def _is_updating(survey: Survey, place: Place) -> bool:
     if survey.has_both(place.service):
         return False  # the old task stays anyway
     old = (task for task in place.wanted if task.revision != place.service.revision)
-    return any(is_joined(survey, task) for task in old)
+    return any(is_joined(survey, task) and not holds_only_left(survey, task) for task in old)
 
 
 def _blocks_no_others(part: Place) -> bool:

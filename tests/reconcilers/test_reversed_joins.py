@@ -6,6 +6,7 @@ import pytest
 
 from orb.lifecycle import ReleaseStatus, TaskState
 from orb.spec import Dependency
+from orb.traffic import RolloutSpec
 from orb.validate.app import conflicts
 from orb.work import Report
 from tests.reconcilers.join_histories import Joins, history, service
@@ -86,3 +87,25 @@ def test_a_rollback_takes_along_a_service_that_would_wait_in_a_circle():
 def test_a_pause_brings_back_a_version_whose_old_chain_still_runs():
     joins = Joins().play("apply c b:c::d= a:b::dps", "apply a:::ps! c:a::d b:c::d=")
     assert (joins.down(), joins.toy.release()[1]) == ([], ReleaseStatus.PAUSED)
+
+
+def leaves_in_long_steps(joins, count, *others):
+    rollout = RolloutSpec(steps=(50, 100), bake_ms=900_000)
+    leaver = replace(service(f"a:::{count}", 1), rollout=rollout)
+    joins.toy.apply_app(service(f"c:::{count}", 1), service(f"b:c::d{count}", 1), leaver, *others)
+    joins.toy.run(60, step_ms=5_000)
+
+
+@pytest.mark.parametrize("count", "12")
+def test_the_head_of_a_chain_is_not_late_while_its_end_leaves_in_steps(count):
+    joins = Joins().play(f"apply c:::{count} b:c::d{count} a:b::d{count}")
+    leaves_in_long_steps(joins, count)
+    joins.toy.run(2_400, step_ms=100_000)
+    assert joins.toy.release() == (2, ReleaseStatus.DONE, "")
+    assert {task.revision for task in joins.toy.state.tasks.values() if not task.ended} == {2}
+
+
+def test_the_head_of_a_chain_hands_over_its_volume_while_its_end_leaves_in_steps():
+    joins = Joins().play("apply c:::x b:c::d a:b::d")
+    leaves_in_long_steps(joins, "1", replace(service("c:::x", 1), name="heir"))
+    assert joins.down() == []
