@@ -103,11 +103,19 @@ def _places(
         if not survey.keeps(service, replica):
             continue
         found = place_of(state, service, replica.key)
+        found = found and _joining_part(state, found)
         leaders = colocation.leaders_of(state, found.wanted[-1]) if found and found.wanted else ()
         if found is None or not leaders:
             continue
         if resting is None or should_switch(survey, _as_it_is(survey, found), resting):
             yield found, leaders
+
+
+def _joining_part(state: State, place: Place) -> Place:
+    """The replica; if its newest task joins nothing, only older ones whose container has ended."""
+    if not place.wanted or colocation.leaders_of(state, place.wanted[-1]):
+        return place
+    return replace(place, wanted=tuple(task for task in place.wanted if _is_dead(state, task)))
 
 
 def _following(state: State) -> Iterator[tuple[Service, Replica]]:

@@ -109,3 +109,17 @@ def test_the_head_of_a_chain_hands_over_its_volume_while_its_end_leaves_in_steps
     joins = Joins().play("apply c:::x b:c::d a:b::d")
     leaves_in_long_steps(joins, "1", replace(service("c:::x", 1), name="heir"))
     assert joins.down() == []
+
+
+def test_an_old_task_is_replaced_if_its_container_crashes_while_it_leaves_in_steps():
+    joins = Joins().play("apply b:::= a:b::d")
+    rollout = RolloutSpec(steps=(50, 100), bake_ms=900_000)
+    joins.toy.apply_app(service("b:::=", 1), replace(service("a", 1), rollout=rollout))
+    joins.toy.run(60, step_ms=5_000)
+    joins.toy.behaviour = breaks(newest(joins.toy, "b/1").id)
+    joins.toy.run(60, step_ms=5_000)
+    tasks = (one for one in joins.toy.state.tasks.values() if one.replica.service == "a")
+    assert sorted((one.revision, one.beside) for one in tasks if one.wanted) == [
+        (1, (newest(joins.toy, "b/1").id,)),
+        (2, ()),
+    ]
