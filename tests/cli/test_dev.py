@@ -49,6 +49,7 @@ def test_a_plan_is_read_as_it_was_written(tmp_path: Path) -> None:
     assert devplan.load(tmp_path) == plan
 
 
+@pytest.mark.usefixtures("home")
 def test_agents_accept_their_folders_with_a_umask_for_groups(tmp_path: Path) -> None:
     plan = a_plan(tmp_path / ".orb" / "dev")
     before = os.umask(0o002)
