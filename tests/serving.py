@@ -202,3 +202,19 @@ async def until(
             if found if isinstance(found, bool) else await found:
                 return
             await asyncio.sleep(0.01)
+
+
+async def accepted(method: Callable[..., Awaitable[object]], request: object) -> None:
+    """Repeat a call while the server is unavailable, as orbctl does. For example, a new leader
+    refuses changes of the servers until its first entries are on disk."""
+
+    async def is_accepted() -> bool:
+        try:
+            await method(request)
+        except grpc.aio.AioRpcError as error:
+            if error.code() is not grpc.StatusCode.UNAVAILABLE:
+                raise
+            return False
+        return True
+
+    await until(is_accepted)

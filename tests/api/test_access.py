@@ -15,7 +15,7 @@ from orb.v1 import server_pb2
 from orb.v1.control_pb2_grpc import ControlStub
 from orb.v1.server_pb2_grpc import ServersStub
 from tests.api.test_service import told
-from tests.serving import Serving, serve, until
+from tests.serving import Serving, accepted, serve, until
 
 
 async def to_its_end(call: Any) -> None:
@@ -66,9 +66,9 @@ def test_only_current_servers_may_control_the_cluster_and_copy_metrics(tmp_path:
         await until(lambda: served.server._log.status().leader is not None)
         found = [await asked()]
         new = pb.AddServerRequest(name="s2", peer_address=place, client_address=place)
-        await people.AddServer(new, timeout=10)
+        await accepted(people.AddServer, new)
         found.append(await asked())
-        await people.RemoveServer(pb.RemoveServerRequest(name="s2"), timeout=10)
+        await accepted(people.RemoveServer, pb.RemoveServerRequest(name="s2"))
         return [*found, await asked()]
 
     with socket.socket() as silent:  # refuses connections, because s2 does not run
@@ -92,13 +92,12 @@ def test_a_new_server_of_the_same_name_does_not_renew_the_access_of_a_removed_on
     async def story(served: Serving, place: str) -> None:
         people, asked = served.control(), pb.GetRequest(kind=pb.KIND_STATUS)
         stolen = ControlStub(served.channel("server:s2"))
-        await until(lambda: served.server._log.status().leader is not None)
         new = pb.AddServerRequest(name="s2", peer_address=place, client_address=place)
-        await people.AddServer(new, timeout=10)
+        await accepted(people.AddServer, new)
         assert await stolen.Get(asked, timeout=10)
         served.state.latest = Millis(SystemClock().now() + 2_000)  # the certificate is older
-        await people.RemoveServer(pb.RemoveServerRequest(name="s2"), timeout=10)
-        await people.AddServer(new, timeout=10)
+        await accepted(people.RemoveServer, pb.RemoveServerRequest(name="s2"))
+        await accepted(people.AddServer, new)
         with pytest.raises(grpc.aio.AioRpcError, match="a server of that name was removed"):
             await stolen.Get(asked, timeout=10)
 
