@@ -5,10 +5,12 @@ from dataclasses import replace
 import pytest
 
 from controlplane.state.commands import RegisterNode
+from orb.ids import AppKey
 from orb.lifecycle import Availability, ReleaseStatus
 from orb.spec import VolumeSpec
 from tests.factories import a_service_spec, a_task_spec, a_volume, some_resources
 from tests.reconcilers.settling import failed, runs_well
+from tests.reconcilers.test_database_folders import FILES
 from tests.reconcilers.test_joiners import Real, a_cluster
 from tests.reconcilers.test_shared_folders import STOP_FIRST
 from tests.reconcilers.volume_histories import ANONYMOUS
@@ -109,3 +111,45 @@ def test_so_does_an_anonymous_volume():
 def test_the_volume_of_a_file_server_does_not():
     volume = VolumeSpec(name="x", driver_opts={"type": "nfs", "o": "addr=files", "device": ":/x"})
     assert nodes_of(with_volumes(n2="x"), 1, replace(a_volume("x"), volume=volume)) == ["n1"]
+
+
+def released(behaviour, **fields):
+    """Returns the status of a second release, and the nodes on which its tasks have failed."""
+    old = a_service_spec("web", **fields)
+    cluster, nodes = a_cluster(old), set()
+
+    def recorded(task):
+        if task.revision == 2 and (report := behaviour(task)):
+            nodes.add(task.node)
+            return report
+        return None
+
+    cluster.behaviour = recorded
+    container = replace(old.task.container, image="web:v2")
+    cluster.apply_app(replace(old, task=replace(old.task, container=container)))
+    cluster.run(60, 1_000)
+    return cluster.state.releases[AppKey("default", "shop")][2].status, sorted(nodes)
+
+
+@pytest.mark.parametrize("order", [{}, {"update": STOP_FIRST}])
+@pytest.mark.parametrize("node", ["n1", "n3"])
+def test_a_release_passes_a_node_that_reports_no_fault(node, order):
+    assert released(refusing(node), replicas=3, **order) == (ReleaseStatus.DONE, [node])
+
+
+def test_a_version_that_also_fails_on_a_second_node_is_rolled_back():
+    assert released(failed, replicas=3) == (ReleaseStatus.FAILED, ["n1", "n2"])
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"replicas": 1, "update": STOP_FIRST},
+        {"replicas": 2, "mounts": (a_volume("x"),)},
+        {"replicas": 2, "mounts": (FILES,), "update": STOP_FIRST},
+        {"replicas": 3, "task": a_task_spec(needs=some_resources(cpus=40)), "update": STOP_FIRST},
+    ],
+    ids=["down", "volume", "folder", "no room"],
+)
+def test_no_second_node_is_tried_at_the_cost_of_time_or_data(fields):
+    assert released(failed, **fields) == (ReleaseStatus.FAILED, ["n1"])
