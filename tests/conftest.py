@@ -95,6 +95,16 @@ def _wait_for(file: Path) -> None:
         time.sleep(0.1)
 
 
+@pytest.fixture(scope="session", autouse=True)
+def own_contexts(tmp_path_factory: pytest.TempPathFactory) -> Generator[None]:
+    """Keep every test away from the developer's contexts, which may lead to real clusters."""
+    with pytest.MonkeyPatch.context() as environment:
+        environment.setenv("XDG_CONFIG_HOME", str(tmp_path_factory.mktemp("config")))
+        for name in ("ORB_SERVERS", "ORB_CERTS", "ORB_CONTEXT"):
+            environment.delenv(name, raising=False)
+        yield
+
+
 @pytest.fixture
 def patience(monkeypatch: pytest.MonkeyPatch) -> None:
     """Let orbctl wait for its server for longer than people would: the machine may be busy."""
