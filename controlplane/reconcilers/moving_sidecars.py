@@ -10,6 +10,7 @@ from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.tables import Task
 from orb.colocation import VOLUMES_FROM, joined_by
 from orb.ids import AppKey
+from orb.lifecycle import Availability
 
 
 def stays_behind(survey: Survey, task: Task) -> bool:
@@ -51,7 +52,17 @@ def _is_being_left(survey: Survey, task: Task) -> bool:
         joined_by(state.spec_of(other).container).get(name, VOLUMES_FROM) != VOLUMES_FROM
         for other in survey.former_joiners.get(task.id, ())
         if not state.services[other.replica.owner].stops_first
-    ) and not (lacks_room(survey, task.replica.owner.owner) or _holds_left_data(survey, task))
+    ) and not (_makes_room(survey, task) or _holds_left_data(survey, task))
+
+
+def _makes_room(survey: Survey, task: Task) -> bool:
+    """Whether its app lacks room. That of a drained node only helps replicas with data there."""
+    state, node = survey.state, survey.node_of(task)
+    if not lacks_room(survey, task.replica.owner.owner):
+        return False
+    if node is None or node.availability is not Availability.DRAINING:
+        return True
+    return any(survey.data_home(state.tasks[one].replica) == node.name for one in state.unplaced)
 
 
 def _holds_left_data(survey: Survey, task: Task) -> bool:

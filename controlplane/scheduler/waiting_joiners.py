@@ -98,6 +98,8 @@ def why_it_waits(state: State, key: ReplicaKey, home: NodeName | None, leader: R
     if node is not None and home is not None and home != node:
         apart = f"its data lies on {home}, and {name}, with which it must be, is on {node}"
         return apart + _how_to_unite(state, key, home, leader)
+    if placed and key in colocation.all_leaders(state, leader):
+        return f"its old version joins {name}, which now joins it: finish or undo the release"
     if placed:
         return f"{name}, with which it must be, is on {node}, which takes no new tasks"
     if ended:

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from controlplane.scheduler import schedule
 from orb.lifecycle import ReleaseStatus, TaskState
 from orb.spec import Dependency
 from orb.traffic import RolloutSpec
@@ -123,3 +124,18 @@ def test_an_old_task_is_replaced_if_its_container_crashes_while_it_leaves_in_ste
         (1, (newest(joins.toy, "b/1").id,)),
         (2, ()),
     ]
+
+
+class NeverReady(Joins):
+    def _run(self, task):
+        return super()._run(task) and Report(task=task.id, state=TaskState.RUNNING)
+
+
+@pytest.mark.parametrize(("step", "revision"), [("undo", 1), ("apply b:a::d a", 3)])
+def test_a_drain_waits_for_a_paused_change_of_roles(step, revision):
+    joins = NeverReady().play("apply b a:b::d", "apply b:a::d a:::p!", "drain n1")
+    assert joins.down() == []
+    assert [*schedule(joins.toy.state, joins.toy.now).pending.values()] == [
+        "its old version joins shop.b/1, which now joins it: finish or undo the release"
+    ]
+    assert joins.play(step).toy.living() == [f"{one}/1@n2 r{revision} RUNNING" for one in "ab"]
