@@ -8,12 +8,14 @@ from controlplane.scheduler import affinity
 from controlplane.scheduler.absent_globals import AbsentGlobals
 from controlplane.scheduler.anonymous_data import AnonymousData, preferring
 from controlplane.scheduler.awaited_paths import AwaitedPath, Users, awaited_path
+from controlplane.scheduler.found_data import FoundData
+from controlplane.scheduler.moved_data import MovedData
 from controlplane.scheduler.named_homes import NamedHomes
 from controlplane.scheduler.placement_request import Demands, PlacementRequest
 from controlplane.scheduler.preempt import room_being_made
 from controlplane.scheduler.split_volumes import why_it_waits
 from controlplane.scheduler.waiting_joiners import replicas_by_home, why_global_waits
-from controlplane.state import bound_paths, database_copies, homes, last_uses
+from controlplane.state import bound_paths, database_copies, found_volumes, homes, last_uses
 from controlplane.state.cordons import cordoned_home
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.last_tasks import last_placed
@@ -31,6 +33,13 @@ NO_SIBLINGS: Final[Siblings] = ((), "")
 
 def placement_requests(state: State, demands: Demands) -> list[PlacementRequest]:
     """The pending tasks, grouped by equal requirements."""
+    requests = _grouped(state, demands)
+    MovedData(state).hold_back(requests)
+    FoundData(state).lead(requests)
+    return requests
+
+
+def _grouped(state: State, demands: Demands) -> list[PlacementRequest]:
     found: dict[object, PlacementRequest] = {}
     tied: list[tuple[Task, PlacementRequest]] = []
     made = room_being_made(state) if state.unplaced else {}
@@ -53,7 +62,8 @@ def placement_requests(state: State, demands: Demands) -> list[PlacementRequest]
             if why := is_split or why_global_waits(state, task, by_home) or gives_way:
                 siblings = siblings[0], why
             left, smaller, is_out = _way_back(state, task, siblings) if returns else (False,) * 3
-            claims = (returns, left, is_out, smaller, reserved_node and name, stays)
+            is_apart = reserved_node or found_volumes.node_of(state, task.replica)
+            claims = (returns, left, is_out, smaller, is_apart and name, stays)
             volume = "" if home else anonymous.volume_of(task)
             own, awaited = _paths(state, task, home, users)
             taken = (*database_copies.taken(state, task.replica, state.specs[spec], folders),)

@@ -11,6 +11,7 @@ from controlplane.scheduler.choice import choose, place
 from controlplane.scheduler.explain import reachable, refusal, why_there
 from controlplane.scheduler.foreign_data import ForeignData
 from controlplane.scheduler.gains import gains, is_moving
+from controlplane.scheduler.moved_data import await_reports
 from controlplane.scheduler.new_volumes import NewVolumes
 from controlplane.scheduler.pending import placement_requests
 from controlplane.scheduler.placement_request import Demand, Demands, PlacementRequest
@@ -356,6 +357,7 @@ class Scheduler:
             self._foreign.hold_back(state, waiting, now)
         if why := self._why_data_waits():
             hold_back_writers(state, waiting, why)
+            await_reports(state, waiting, now)
         if not waiting:
             self._candidates.refresh(state)
             room = Room(state, self._candidates, self._demands)

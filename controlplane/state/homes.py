@@ -4,7 +4,14 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
-from controlplane.state import colocation, indexes, left_data, own_copies, removed_nodes
+from controlplane.state import (
+    colocation,
+    found_volumes,
+    indexes,
+    left_data,
+    own_copies,
+    removed_nodes,
+)
 from controlplane.state.former_folders import (
     UNNAMED_VOLUMES_STAY_RULES,
     contents_of,
@@ -276,7 +283,8 @@ def from_before(state: State, key: ReplicaKey) -> NodeName | None:
     taken = {replica.home for replica in state.replicas_in(key.owner)}
     taken.update(left_data.nodes_of_others(state, key, names))
     taken.update(removed_nodes.outdated(state, key, there))
-    return next((name for name in sorted(there) if name not in taken), None)
+    there = found_volumes.in_order(state, key, there)
+    return next((name for name in there if name not in taken), None)
 
 
 def remember(state: State, service: Service) -> None:

@@ -1,12 +1,17 @@
 """The identity of the cluster: a random name, set once, by which agents recognize it. Its
 recoveries tell them which servers are left over from before one (`orb.recoveries`)."""
 
+from typing import Final
+
 from controlplane.state import events
 from controlplane.state.commands import Answer, Applied, Refused
 from controlplane.state.own_commands import NameCluster, NoteRecovery
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import State
 from orb.recoveries import RECOVERIES_MAX
+
+RECOVERED: Final = "cluster.recovered"
+"""The kind of the event that tells when a recovery was."""
 
 
 def name_cluster(state: State, stamp: Stamp, command: NameCluster) -> Answer:
@@ -29,5 +34,5 @@ def note_recovery(state: State, stamp: Stamp, command: NoteRecovery) -> Answer:
         return Refused(f"the recovery {command.identity} is known already")
     state.recoveries = (*state.recoveries, command.identity)[-RECOVERIES_MAX:]
     told = "the cluster was recovered: agents that connect refuse the former servers from now on"
-    events.record(state, stamp, "cluster.recovered", told)
+    events.record(state, stamp, RECOVERED, told)
     return Applied()

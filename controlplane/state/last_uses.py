@@ -14,7 +14,7 @@ from controlplane.state.expected_folders import expected
 from controlplane.state.former_folders import image_of, not_replaced, unnamed
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.record_limits import is_of_existing_app, newest
-from controlplane.state.records import Use
+from controlplane.state.records import Use, found_key
 from controlplane.state.tables import Node, Service, State, Task
 from orb.data_folders import database_folders, writes_mnesia
 from orb.ids import NodeName, ReplicaKey, ServiceKey, TaskId
@@ -55,6 +55,8 @@ def note(state: State, task: Task, folders: Sequence[str] | None) -> None:
     if state.rules < LAST_USES_RULES or not has_run or task.node is None or service is None:
         return
     key, spec = task.replica, state.spec_of(task)
+    if state.used_on and found_key(key) in state.used_on and task.desired is Desired.RUN:
+        _drop(state, [found_key(key)])
     if service.spec.is_global:  # it starts on any node, and goes on with the data there
         _drop(state, [_unnamed_key(key, folder) for folder in folders or ()])
         note_number(state, task, has_unnamed=bool(folders))

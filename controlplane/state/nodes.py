@@ -3,7 +3,7 @@
 from dataclasses import replace
 from typing import Final
 
-from controlplane.state import events, forgotten, indexes, removed_nodes, tasks
+from controlplane.state import events, forgotten, found_volumes, indexes, removed_nodes, tasks
 from controlplane.state.commands import (
     Answer,
     Applied,
@@ -56,6 +56,7 @@ def register(state: State, stamp: Stamp, command: RegisterNode) -> Answer:
     if node == old:
         return Applied(changed=False)
     indexes.put_node(state, removed_nodes.with_records(state, node))
+    found_volumes.note(state, old, facts)
     if back:
         _note_return(state, old, stamp.now)
         _record(state, stamp, "node.ready", node.name, "is back")
@@ -85,6 +86,7 @@ def _join(state: State, stamp: Stamp, command: RegisterNode) -> Answer:
         certificate_ends=command.certificate_ends,
     )
     indexes.put_node(state, removed_nodes.with_records(state, node))
+    found_volumes.note(state, None, facts)
     _record(state, stamp, "node.joined", node.name, f"has joined from {facts.address}")
     return Applied(number=1)
 

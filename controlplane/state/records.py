@@ -154,7 +154,8 @@ class Use:
     key: str
     """A volume: `default.shop.data/1`; an unnamed one: `default.shop.db/1 /data`; the list of those
     that an image declares: `default.shop.db/1 image`; a replica's own copy of a shared volume:
-    `default.shop.data/2 of web`; the number of a global replica: `default.shop.db/2 global`."""
+    `default.shop.data/2 of web`; the number of a global replica: `default.shop.db/2 global`;
+    a mark of `found_key`."""
     image: str = ""
     """That image."""
     folders: tuple[str, ...] = ()
@@ -168,6 +169,11 @@ class Use:
         if self.resumed_by is None or service in self.resumed_by:
             return self
         return replace(self, resumed_by=(*self.resumed_by, service))
+
+
+def found_key(key: ReplicaKey) -> str:
+    """The `Use.key` for volumes from under lost servers (controlplane.state.found_volumes)."""
+    return f"{'.'.join(key.owner)}/{key.number} found"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

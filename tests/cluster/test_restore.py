@@ -27,6 +27,19 @@ services:
 volumes:
   data: {{driver_opts: {{type: nfs, o: addr=127.0.0.1, device: ":/data"}}}}
 """
+PINNED = """\
+name: shop
+services:
+  db:
+    image: any
+    command: sh -c 'echo {node} >> {log}; exec sleep 600'
+    volumes: [on-{node}:/data]
+    deploy:
+      placement: {{constraints: [node.hostname == {node}]}}
+      update_config: {{monitor: 1s}}
+volumes:
+  on-{node}:
+"""
 MIGRATION = """\
 name: shop
 services:
@@ -177,3 +190,23 @@ async def test_a_node_that_the_copy_lacks_can_be_locked_out(tmp_path: Path) -> N
 
         await until_shown(cluster, "orbctl init --renew --node n2", "status")
         assert "n2" not in await done(cluster, "get", "nodes")
+
+
+@pytest.mark.long
+async def test_a_database_does_not_return_to_its_former_volume(tmp_path: Path) -> None:
+    log, manifest = tmp_path / "log", tmp_path / "shop.yaml"
+    with a_cluster(tmp_path, ("s1",)) as cluster:
+        await patiently(cluster.leader)
+        for node in ("n1", "n2"):
+            cluster.start_agent(node, "--runtime=process")
+            await until_shown(cluster, node, "get", "nodes")
+            manifest.write_text(PINNED.format(log=log, node=node))
+            await done(cluster, "apply", str(manifest))
+            if node == "n1":
+                copy_running(tmp_path / "s1", tmp_path / "copy")
+
+        await restore(cluster)
+
+        await until_shown(cluster, "n2 has the volume on-n2", "status")
+        await done(cluster, "apply", str(manifest))
+        assert await lines(log, 3) == ["n1", "n2", "n2"]
