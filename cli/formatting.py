@@ -43,6 +43,8 @@ _UNITS: Final = (("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000
 _NUMBER: Final = r"(\d+(?:\.\d+)?)"
 _UNIX_TIME: Final = re.compile(r"[12]\d{9}(\.\d+)?")
 """As a duration, such a number would be more than 30 years."""
+_DATE: Final = re.compile(r"20\d\d(0[1-9]|1[0-2])(0[1-9]|[12]\d|3[01])")
+"""A date without hyphens, which could also be read as seconds."""
 _DURATION: Final = re.compile(f"(?:{_NUMBER}d)?(?:{_NUMBER}h)?(?:{_NUMBER}m)?(?:{_NUMBER}s?)?")
 LENGTH_MS_MAX: Final = 36_500 * 86_400_000
 """A hundred years; a longer duration is refused."""
@@ -160,12 +162,13 @@ def parse_duration(text: str) -> Millis:
 
 
 def parse_moment(text: str, at: Millis) -> Millis:
-    """Parse `10m` (that long ago), RFC 3339 (by default in local time), or a Unix time as Docker
-    does. Raises InvalidInput."""
+    """Parse `10m` (that long ago), RFC 3339 or `20240501` (by default in local time), or a Unix
+    time as Docker does. Raises InvalidInput."""
     if _UNIX_TIME.fullmatch(text.strip()):
         return Millis(round(float(text) * 1000))
     try:
-        return Millis(at - parse_duration(text))
+        if not _DATE.fullmatch(text.strip()):
+            return Millis(at - parse_duration(text))
     except InvalidInput:
         pass
     try:

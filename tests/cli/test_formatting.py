@@ -236,6 +236,14 @@ def test_a_moment_may_be_a_unix_time_or_in_lower_case(text: str, ago: int) -> No
     assert parse_moment(text, NOW) == NOW - ago
 
 
+def test_a_date_without_hyphens_is_no_number_of_seconds() -> None:
+    assert parse_moment("20231101", NOW) == parse_moment("2023-11-01", NOW)
+    assert parse_moment("20231101s", NOW) == NOW - 20_231_101_000
+    assert parse_moment("20736000", NOW) == parse_moment("240d", NOW)
+    with pytest.raises(InvalidInput):
+        parse_moment("20230231", NOW)
+
+
 @pytest.mark.parametrize(
     ("text", "shown"),
     [
