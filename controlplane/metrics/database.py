@@ -196,10 +196,18 @@ class Database:
         if fine is None:
             return until + 1
         start: int = fine // COARSE_S * COARSE_S
+        if self._is_whole_from(start):
+            return start
         has_average = self._one(
             "SELECT count(*) FROM moments WHERE step = ? AND at = ?", COARSE_S, start
         )
         return start + COARSE_S if has_average else fine
+
+    def _is_whole_from(self, start: int) -> bool:
+        """Whether the history begins in this coarse step, and none of it has expired yet."""
+        newest = self._one("SELECT max(at) FROM moments WHERE step = ?", FINE_S)
+        older = self._one("SELECT count(*) FROM moments WHERE step = ? AND at < ?", COARSE_S, start)
+        return not older and newest - start < KEPT_S[FINE_S]
 
     def _points(
         self, step: int, series: tuple[str, str, str], since: int, until: int

@@ -99,9 +99,23 @@ def test_an_average_leaves_out_what_is_missing() -> None:
     assert database.tables(Moment(COARSE_S, T0)) == cpu(n1=2.0)
 
 
+def test_the_first_minutes_of_a_cluster_keep_their_detail() -> None:
+    database = filled()
+    moments = list(range(T0 + 400, T0 + 700, FINE_S))
+    for at in moments:
+        database.put(Moment(FINE_S, at), cpu(n1=2.0))
+    database.condense(T0 + 700)
+
+    points = database.read("node", "n1", "cpu", T0 - 3_000, T0 + 700)
+
+    assert points == [Point(at, FINE_S, 2.0) for at in moments]
+
+
 def test_no_time_is_told_twice() -> None:
     database = filled(*[2.0] * 90)
     database.condense(T0 + 900)
+    database.put(Moment(FINE_S, T0 + KEPT_S[FINE_S] + 60), cpu(n1=2.0))
+    database.forget(T0 + KEPT_S[FINE_S] + 60)
 
     points = database.read("node", "n1", "cpu", T0, T0 + 900)
 
