@@ -51,6 +51,12 @@ def in_names(text: str) -> str:
     return "" if "{{" in name else name
 
 
+def has_common_host_name(container: ContainerSpec) -> bool:
+    """Whether all replicas have the same `hostname`. The engine resolves it to their containers on
+    the caller's node, so no proxy sees these requests."""
+    return bool(container.hostname) and "{{" not in container.hostname
+
+
 def with_values(container: ContainerSpec, values: Mapping[str, str]) -> ContainerSpec:
     """The container with its placeholders filled in where Swarm supports them: host name, variables
     and mounts."""

@@ -16,6 +16,7 @@ from controlplane.state.tables import Release, Service, State
 from orb.autoscale import Lag
 from orb.data_folders import runs_alone
 from orb.ids import AppKey, ServiceKey
+from orb.placeholders import has_common_host_name
 from orb.sidecars import inside_of, outnumbered_by, owners_of
 from orb.spec import AppSpec, Mode, Protocol, PublishMode, ServiceSpec
 
@@ -322,7 +323,7 @@ def why_one_stays(spec: ServiceSpec, followers: Sequence[str] = ()) -> str:
         return "datagrams could not start it again"
     if not ports and not any(rule.port for rule in spec.ingress):
         return "nobody could start it again: `expose` its port"
-    return ""
+    return "requests to its `hostname` may pass no proxy" if has_common_host_name(container) else ""
 
 
 def explained(service: Service, followers: Sequence[str] = ()) -> Iterator[str]:

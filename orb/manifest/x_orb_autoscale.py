@@ -10,6 +10,7 @@ from orb.errors import InvalidInput
 from orb.manifest.context import Context
 from orb.manifest.diagnostics import Place
 from orb.manifest.nodes import Entry, ListNode, Node, is_null
+from orb.placeholders import has_common_host_name
 from orb.spec import REPLICAS_MAX, Mode, ServiceSpec
 
 COUNT_MAX: Final = 1_000_000_000
@@ -62,6 +63,7 @@ def fitted(service: ServiceSpec, place: Place, context: Context) -> ServiceSpec:
         why = f"others wait for {service.name} to complete"
         context.problems.warn(place, f"`autoscale` has no effect: {why}")
         return replace(service, autoscale=None)
+    _warn_of_host_name(service, autoscale, place, context)
     is_known = bool(service.task.ports) or any(rule.port for rule in service.ingress)
     if autoscale.least or autoscale.lag is not None or is_known:
         return service
@@ -71,6 +73,20 @@ def fitted(service: ServiceSpec, place: Place, context: Context) -> ServiceSpec:
         "Write `expose`, `ports` or the `port` of an ingress.",
     )
     return replace(service, autoscale=replace(autoscale, least=1))
+
+
+def _warn_of_host_name(
+    service: ServiceSpec, autoscale: Autoscale, place: Place, context: Context
+) -> None:
+    is_on_demand = autoscale.may_be_none and autoscale.lag is None
+    counts_requests = autoscale.requests or autoscale.latency_ms or is_on_demand
+    if counts_requests and has_common_host_name(service.task.container):
+        context.problems.warn(
+            place,
+            f"`autoscale` does not count requests to the `hostname` of {service.name} from the "
+            "node of a replica",
+            "Remove `hostname`; a network alias gives the service another name.",
+        )
 
 
 def warn_of_default_memory(service: ServiceSpec, place: Place, context: Context) -> None:

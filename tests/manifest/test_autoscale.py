@@ -243,3 +243,32 @@ def test_a_share_of_memory_that_nobody_has_reserved_is_warned_of(
         "if each replica uses more than 32M"
     )
     assert [one.message for one in loaded(tmp_path, text).warnings] == ([said] if is_warned else [])
+
+
+@pytest.mark.parametrize(
+    ("hostname", "keys", "is_warned"),
+    [
+        ("web", "requests: 5/s", True),
+        ("api", "latency: 1s", True),
+        ("{{.Service.Name}}", "min: 0", True),
+        ("web", "cpu: 50%", False),
+        ("web", "min: 0, lag: {command: count, target: 5}", False),
+        ("web-{{.Task.Slot}}", "requests: 5/s", False),
+    ],
+)
+def test_a_host_name_that_hides_requests_from_autoscaling_is_warned_of(
+    tmp_path: Path, hostname: str, keys: str, *, is_warned: bool
+) -> None:
+    web = f"image: i, expose: [80], hostname: '{hostname}'"
+    text = f"services: {{web: {{{web}, x-orb: {{autoscale: {{max: 4, {keys}}}}}}}}}"
+    said = "`autoscale` does not count requests to the `hostname` of web from the node of a replica"
+    assert [one.message for one in loaded(tmp_path, text).warnings] == ([said] if is_warned else [])
+
+
+@pytest.mark.parametrize(("hostname", "stays"), [("api", True), ("api-{{.Task.ID}}", False)])
+def test_a_service_that_is_reached_by_its_host_name_keeps_a_replica(
+    tmp_path: Path, hostname: str, *, stays: bool
+) -> None:
+    found = service_of(tmp_path, f"hostname: {hostname}{WHOLE}")
+
+    assert bool(why_one_stays(found)) is stays
