@@ -10,6 +10,7 @@ from typing import Final
 from orb.data_folders import database_volumes, runs_database
 from orb.errors import InvalidInput
 from orb.manifest import x_orb_shapes
+from orb.manifest.container_hostname import warn_of_called_host_names
 from orb.manifest.context import Context
 from orb.manifest.deploy import with_safe_order
 from orb.manifest.diagnostics import Place, Problems, did_you_mean, excerpt
@@ -65,6 +66,7 @@ def read_app(name: str, root: Node, profiles: Iterable[str], context: Context) -
     unselected, awaited = _read_x_orb(entries.get("x-orb"), context)
     context.awaited = frozenset(awaited)
     services = _services(root, entries, frozenset(profiles), context)
+    warn_of_called_host_names(AppSpec(name=name, services=services), context)
     warn_of_unseen_databases(services, context)
     warn_of_doubled_databases(AppSpec(name=name, services=services), context)
     selected = {one.name for one in services}

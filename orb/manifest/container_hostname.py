@@ -1,10 +1,17 @@
-"""Reads the `hostname` of a service."""
+"""Reads the `hostname` of a service, and warns of calls to it."""
 
-from collections.abc import Mapping
+import re
+from collections.abc import Iterator, Mapping
+from typing import Final
 
+from orb.data_folders import runs_alone
 from orb.manifest.context import Context
 from orb.manifest.diagnostics import excerpt
 from orb.manifest.nodes import Entry
+from orb.placeholders import has_common_host_name
+from orb.spec import AppSpec, ServiceSpec
+
+_WORD: Final = re.compile(r"[\w.-]+")
 
 
 def read_hostname(entries: Mapping[str, Entry], context: Context) -> str:
@@ -16,3 +23,40 @@ def read_hostname(entries: Mapping[str, Entry], context: Context) -> str:
     message = f"the container gets the host name {excerpt(name)}, without the final dot"
     context.problems.warn(entries["hostname"].node.place, message, "Remove the dot.")
     return name
+
+
+def warn_of_called_host_names(app: AppSpec, context: Context) -> None:
+    """Warn if a service seems to call another by its `hostname`. The engine answers for that name
+    with all such containers of the node, and cannot be told not to."""
+    named = [one for one in app.services if _could_lose_calls(one)]
+    callers: dict[str, set[str]] = {}
+    for caller in app.services if named else ():
+        for word in _mentioned(caller):
+            callers.setdefault(word.lower(), set()).add(caller.name)
+    for service in named:
+        name = service.task.container.hostname
+        safe = {service.name, *callers.get(f"{service.name}.{app.name}".lower(), ())}
+        if not safe.issuperset(callers.get(name.lower(), ())):
+            context.problems.warn(
+                context.place(("services", service.name, "hostname")),
+                f"calls to {excerpt(name)} can fail during a release: on its own node, a "
+                "`hostname` also leads to containers that are not ready",
+                f"Call `{service.name}.{app.name}` instead. Or replace `hostname` with a network "
+                "alias, unless the program keeps data under its host name.",
+            )
+
+
+def _could_lose_calls(service: ServiceSpec) -> bool:
+    """Whether it has such a name, and its old task serves while a new one starts."""
+    container = service.task.container
+    if not has_common_host_name(container) or container.networking.mode:
+        return False
+    return not (service.is_stateful or service.is_job or runs_alone(service))
+
+
+def _mentioned(service: ServiceSpec) -> Iterator[str]:
+    container = service.task.container
+    yield from (one.service for one in service.depends_on)
+    arguments = (*(container.entrypoint or ()), *(container.command or ()))
+    for text in (*container.environment.values(), *arguments):
+        yield from _WORD.findall(text)
