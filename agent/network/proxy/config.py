@@ -43,6 +43,9 @@ FAILED_FOR: Final = "1m"
 """After a request has failed, similar ones are not retried at another target for this long once a
 target has accepted them: the request may be what kills the targets. This many (by host and path)
 are remembered for each service."""
+FAILED_PERIOD: Final = "2m"
+"""Each request keeps its entry from expiring, so on a busy path only a rate forgets a failure. It
+reads 0 between half a period and two periods after the last one: so this is twice `FAILED_FOR`."""
 LOG_FORMAT: Final = (
     "%b %s %[var(txn.status)] %[var(txn.took)] %tsc %rc "
     "%[var(txn.timeout)] %[date(0,us),sub(txn.began)]"
@@ -315,10 +318,12 @@ def _backend(backend: Backend, layout: Layout, setting: Setting) -> Iterator[str
         yield "    retry-on conn-failure empty-response"
         yield f"    http-request disable-l7-retry {_ASKED_ONCE}"
         remembered = f"size {FAILED_MAX} expire {FAILED_FOR}"
-        yield f"    stick-table type integer {remembered} store http_fail_cnt"
+        # `avoid_reuse` sets the count, which the workers of an older agent have too.
+        stored = f"http_fail_cnt,http_fail_rate({FAILED_PERIOD})"
+        yield f"    stick-table type integer {remembered} store {stored}"
         yield open_requests.reuse_rule(backend.name)
         yield "    http-request track-sc0 base32"
-        yield "    http-request disable-l7-retry if { sc0_http_fail_cnt gt 0 }"
+        yield "    http-request disable-l7-retry if { sc0_http_fail_rate gt 0 }"
         if backend.is_sticky:
             yield from sticky.rules(backend)
     else:

@@ -535,6 +535,34 @@ def test_a_request_that_kills_who_answers_it_does_so_to_many_only_once(tmp_path:
     with_bench(tmp_path, story)
 
 
+def test_an_old_error_of_a_busy_path_does_not_keep_requests_from_being_repeated(
+    tmp_path: Path,
+) -> None:
+    statuses = [500, None, 200]
+
+    async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with contextlib.suppress(asyncio.IncompleteReadError, ConnectionError):  # a health check
+            await reader.readuntil(b"\r\n\r\n")
+            if status := statuses.pop(0):
+                writer.write(b"HTTP/1.1 %d X\r\nConnection: close\r\n\r\n" % status)
+
+    async def story(bench: Bench) -> None:
+        server = await start_server(answer, HERE, 0)
+        layout = replace(bench, target=server.sockets[0].getsockname()[1]).layout(1, 2)
+        await bench.proxy.put(layout)
+        assert await bench.get() == "HTTP/1.1 500 X"
+        (worker,), master = await bench.workers(), bench.process.socket
+        (name,) = (one.name for one in layout.backends.values() if one.is_http)
+        (table,) = await master.ask([f"@!{worker} show table {name}"])
+        key = table.partition("key=")[2].split()[0]
+        # As after minutes of good answers: the entry and its count stay, and only a rate falls.
+        await master.ask([f"@!{worker} set table {name} key {key} data.http_fail_rate 0"])
+        assert await bench.get() == "HTTP/1.1 200 X"
+        server.close()
+
+    with_bench(tmp_path, story)
+
+
 def test_what_comes_over_a_kept_connection_while_the_only_task_dies_is_answered_by_the_next(
     tmp_path: Path,
 ) -> None:
