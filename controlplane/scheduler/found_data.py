@@ -2,7 +2,7 @@
 (controlplane.state.found_volumes). On another node, they would start empty."""
 
 from collections.abc import Iterable, Mapping
-from functools import cached_property
+from functools import cache, cached_property, partial
 
 from controlplane.scheduler.amounts import listed
 from controlplane.scheduler.placement_request import PlacementRequest
@@ -10,8 +10,8 @@ from controlplane.state import colocation, found_volumes
 from controlplane.state.former_folders import covered
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Node, State
-from orb.ids import NodeName, ReplicaKey
-from orb.lifecycle import Availability
+from orb.ids import NodeName, ReplicaKey, ServiceKey
+from orb.lifecycle import Availability, TaskState
 from orb.spec import TaskSpec
 from orb.volumes import nameless
 
@@ -22,6 +22,7 @@ class FoundData:
     def __init__(self, state: State) -> None:
         self._state = state
         self._suitability = Suitability(state.nodes)
+        self._runs_without_data = cache(partial(_runs_without_data, state))
 
     def lead(self, waiting: Iterable[PlacementRequest]) -> None:
         """Give requests without a home that node, or a reason to wait. A marked replica must have a
@@ -51,7 +52,7 @@ class FoundData:
     def _nodes(self, key: ReplicaKey, members: Mapping[ReplicaKey, TaskSpec]) -> list[Node]:
         """The nodes that suit all *members*, and have a volume that the replica would get."""
         state = self._state
-        if state.services[key.owner].spec.is_job:
+        if state.services[key.owner].spec.is_job or self._runs_without_data(key.owner):
             return []
         replaced = tuple(nameless(key, folder) for folder in covered(members[key], state.rules))
         names = {name for name, one in self._volumes.get(key, ()) if not one.endswith(replaced)}
@@ -69,6 +70,16 @@ class FoundData:
                 if (key := found_volumes.replica_of(volume)) is not None:
                     found.setdefault(key, []).append((node.name, volume))
         return found
+
+
+def _runs_without_data(state: State, key: ServiceKey) -> bool:
+    """Whether a running task shows that the service has no anonymous volumes, so that those on the
+    nodes are of a former image. An agent of 0.1 tells neither them nor its machine."""
+    service = state.services[key]
+    tasks = (task for one in state.replicas_in(key) for task in state.tasks_in(one.key))
+    running = (one for one in tasks if one.wanted and one.state is TaskState.RUNNING)
+    nodes = (one.node for one in running if one.node and one.revision == service.revision)
+    return not service.keeps and any(state.nodes[name].facts.machine for name in nodes)
 
 
 def _tie(request: PlacementRequest, nodes: list[Node]) -> None:

@@ -113,7 +113,9 @@ class MovedData:
     @cached_property
     def _recorded(self) -> set[str]:
         """Includes the volumes of dropped releases, and those from before a deletion."""
-        return {key.partition("/")[0] for key in chain(self._state.used_on, self._state.left_on)}
+        state = self._state
+        used = {key.partition("/")[0] for key in chain(state.used_on, state.left_on)}
+        return used.union(*(node.volumes_at_recovery for node in state.nodes.values()))
 
     @cached_property
     def _reported(self) -> dict[AppKey, list[tuple[str, NodeName]]]:

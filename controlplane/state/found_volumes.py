@@ -5,9 +5,10 @@ that a failed start has left. The mark is a record in `Node.used`, and ends when
 """
 
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import Final
 
-from controlplane.state import last_uses
+from controlplane.state import indexes, last_uses
 from controlplane.state.records import Use, found_key
 from controlplane.state.tables import Node, State
 from orb.ids import NodeName, ReplicaKey
@@ -32,6 +33,13 @@ def note(state: State, old: Node | None, facts: NodeFacts) -> None:
     last_uses.record(state, facts.name, [Use(key=found_key(key)) for key in found])
 
 
+def note_known(state: State) -> None:
+    """Record the named volumes that recovered data has: they are not newer than the copy."""
+    for node in [*state.nodes.values()] if state.rules >= last_uses.LAST_USES_RULES else ():
+        named = tuple(one for one in node.facts.volumes if not is_nameless(one))
+        indexes.put_node(state, replace(node, volumes_at_recovery=named))
+
+
 def _explained(state: State, name: NodeName) -> Iterator[tuple[str, ...]]:
     """The volumes that the node had before its removal. Without a recovery also those of all other
     nodes: it may be a clone, or have a new name."""
@@ -50,7 +58,7 @@ def _has_been_on(state: State, key: ReplicaKey, name: NodeName) -> bool:
 
 def replica_of(volume: str) -> ReplicaKey | None:
     """The replica in the full name of an anonymous volume; None for any other name."""
-    if not is_nameless(volume):
+    if not is_nameless(volume) or " " in volume or "/" in volume:  # these divide a `Use.key`
         return None
     service, number, _ = volume.rsplit(".", 2)
     match service.split(".", 2):
@@ -67,8 +75,9 @@ def node_of(state: State, key: ReplicaKey) -> NodeName | None:
 
 def in_order(state: State, key: ReplicaKey, nodes: list[NodeName]) -> list[NodeName]:
     """The *nodes* by name, but that with the replica's mark first, and those of its siblings last.
-    The names of named volumes do not tell which replica has used them."""
-    numbers = range(1, state.services[key.owner].spec.replicas + 1)
+    The names of named volumes do not tell which replica has used them. Nor do two marks on one
+    node: one of them may be left from a failed start."""
+    numbers = {*range(1, state.services[key.owner].spec.replicas + 1)} - {key.number}
     marked = {node_of(state, ReplicaKey(*key.owner, number)) for number in numbers}
     own = node_of(state, key)
-    return sorted(nodes, key=lambda name: (name != own, name in marked, name))
+    return sorted(nodes, key=lambda name: ((name in marked) - (name == own), name))

@@ -3,7 +3,7 @@ recoveries tell them which servers are left over from before one (`orb.recoverie
 
 from typing import Final
 
-from controlplane.state import events
+from controlplane.state import events, found_volumes
 from controlplane.state.commands import Answer, Applied, Refused
 from controlplane.state.own_commands import NameCluster, NoteRecovery
 from controlplane.state.stamp import Stamp
@@ -33,6 +33,7 @@ def note_recovery(state: State, stamp: Stamp, command: NoteRecovery) -> Answer:
     if command.identity in state.recoveries:
         return Refused(f"the recovery {command.identity} is known already")
     state.recoveries = (*state.recoveries, command.identity)[-RECOVERIES_MAX:]
+    found_volumes.note_known(state)
     told = "the cluster was recovered: agents that connect refuse the former servers from now on"
     events.record(state, stamp, RECOVERED, told)
     return Applied()

@@ -200,6 +200,8 @@ class Node:
     """When the last certificate of its agent expires; None if unknown. Since rules 3."""
     former_names: tuple[str, ...] = ()
     """Its names before `orbctl rename`, the newest last. Since rules 3."""
+    volumes_at_recovery: tuple[str, ...] = ()
+    """Its named volumes in the data from which the servers were last recovered. Since rules 3."""
 
     @property
     def all_labels(self) -> dict[str, str]:

@@ -23,7 +23,7 @@ class Restored(WithVolumes):
         """The node reports these volumes of the app; it joins if it is new."""
         names = tuple(f"default.shop.{one}" for one in volumes)
         facts = some_facts(node, cpus=64, memory_gib=64, volumes=names)
-        self.do(RegisterNode(facts=replace(facts, disk_full=is_full)))
+        self.do(RegisterNode(facts=replace(facts, disk_full=is_full, machine=f"0-{node}")))
 
     def recover(self) -> None:
         self.do(NoteRecovery(identity="one"))

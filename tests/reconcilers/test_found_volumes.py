@@ -127,3 +127,26 @@ def test_anonymous_volumes_tell_whose_the_named_ones_are(cluster: Restored) -> N
     cluster.apply_app(a_service_spec("db", replicas=3, task=a_task_spec(mounts=(a_volume(),))))
     cluster.wait()
     assert [cluster.where(f"db/{one}") for one in (1, 2, 3)] == [["n6"], ["n5"], ["n4"]]
+
+
+def test_two_marks_on_one_node_swap_no_named_volumes(cluster: Restored) -> None:
+    cluster.has("n5", "data", anonymous("db/1"), anonymous("db/2"))
+    cluster.has("n4", "data", anonymous("db/1"))
+    cluster.apply_app(a_service_spec("db", replicas=2, task=a_task_spec(mounts=(a_volume(),))))
+    cluster.wait()
+    assert [cluster.where(f"db/{one}") for one in (1, 2)] == [["n4"], ["n5"]]
+
+
+@pytest.mark.parametrize(("image", "node"), [("plain:1", "n2"), ("volume:1", "-")])
+def test_a_sibling_shows_whether_it_has_volumes(cluster: Restored, image: str, node: str) -> None:
+    cluster.has("n1")
+    cluster.has("n4", anonymous("db/2"))
+    cluster.set_availability("n4", Availability.CORDONED)
+    cluster.deploy(db=service(image))
+    cluster.deploy(db=service(image, 2))
+    assert cluster.where("db/2") == [node]
+
+
+def test_a_name_that_would_break_a_record_gets_no_mark(cluster: Restored) -> None:
+    cluster.has("n4", f"a/1 {anonymous()}")
+    assert cluster.state.used_on == {}

@@ -112,3 +112,11 @@ def test_the_steps_for_a_renamed_node_end_that_wait(tmp_path: Path) -> None:
     cluster.has("db1", anonymous())
     cluster.wait()
     assert cluster.where("db/1") == ["db1"]
+
+
+def test_a_left_over_volume_that_the_copy_knows_is_no_sign(copied: Restored) -> None:
+    copied.has("n3", "logs")
+    copied.recover()
+    copied.lacks_task()
+    copied.wait()
+    assert copied.where("db/1") == ["n1"]
