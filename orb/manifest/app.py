@@ -15,6 +15,7 @@ from orb.manifest.context import Context
 from orb.manifest.deploy import with_safe_order
 from orb.manifest.diagnostics import Place, Problems, did_you_mean, excerpt
 from orb.manifest.doubled_databases import warn_of_doubled_databases
+from orb.manifest.engine_folders import warn_of_missed_volumes
 from orb.manifest.grants import read_declared
 from orb.manifest.interpolate import Substitution
 from orb.manifest.mounts import written_paths
@@ -67,6 +68,7 @@ def read_app(name: str, root: Node, profiles: Iterable[str], context: Context) -
     context.awaited = frozenset(awaited)
     services = _services(root, entries, frozenset(profiles), context)
     warn_of_called_host_names(AppSpec(name=name, services=services), context)
+    warn_of_missed_volumes(services, context)
     warn_of_unseen_databases(services, context)
     warn_of_doubled_databases(AppSpec(name=name, services=services), context)
     selected = {one.name for one in services}
