@@ -28,7 +28,8 @@ def suspect_node(survey: Survey, place: Place) -> tuple[NodeName, ...]:
     if any(task.node != node for one in places for task in _failed_starts(one)):
         return ()
     state = survey.state
-    serves = any(t.ready for one in state.replicas_in(service.key) for t in state.tasks_in(one.key))
+    tasks = (task for one in state.replicas_in(service.key) for task in state.tasks_in(one.key))
+    serves = any(task.ready and task.wanted for task in tasks)
     return (node,) if serves and _has_room_elsewhere(survey, place, node) else ()
 
 
@@ -41,14 +42,17 @@ def _failed_starts(place: Place) -> list[Task]:
 
 
 def _may_move(survey: Survey, place: Place) -> bool:
-    """Whether the replica leaves nothing behind: no data, port of the node or sidecar."""
+    """Whether the replica leaves nothing behind: no data, sidecar, port or device of the node."""
     service, spec = place.service, place.service.spec.task
     return not (
         service.is_stateful
         or service.spec.is_global
         or bound_paths.host_ports(spec)
+        or spec.container.networking.mode == "host"
+        or spec.container.security.devices
         or any(mount.kind is MountKind.BIND for mount in spec.container.mounts)
-        or len(colocation.group(survey.state, place.replica.key)) > 1
+        or colocation.group(survey.state, place.replica.key)
+        or colocation.followers(survey.state, place.replica.key)  # also those that are removed
         or survey.data_home(place.replica.key)
     )
 
