@@ -13,10 +13,8 @@ def warnings(folder, *sources):
 
 @pytest.mark.parametrize("source", ["/var/lib/docker/volumes", "/var/lib/docker/volumes/"])
 def test_a_bind_of_that_folder_is_warned_of(tmp_path, source):
-    assert warnings(tmp_path, "/etc", source) == [
-        "volumes that Orb has created look empty in /var/lib/docker/volumes "
-        "while no container uses them"
-    ]
+    fact = "volumes that Orb has created look empty in /var/lib/docker/volumes"
+    assert warnings(tmp_path, "/etc", source) == [f"{fact} while no container uses them"]
 
 
 @pytest.mark.parametrize(
