@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from orb.data_folders import runs_alone
+from orb.data_folders import database_mounts, runs_alone
 from orb.manifest.context import Context
 from orb.manifest.diagnostics import excerpt
 from orb.manifest.nodes import Entry
@@ -12,6 +12,8 @@ from orb.placeholders import has_common_host_name
 from orb.spec import AppSpec, ServiceSpec
 
 _WORD: Final = re.compile(r"[\w.-]+")
+_RESOLVES_ONCE: Final = re.compile("nginx|openresty|haproxy")
+"""Programs that by default look up a name only when they start."""
 
 
 def read_hostname(entries: Mapping[str, Entry], context: Context) -> str:
@@ -28,7 +30,8 @@ def read_hostname(entries: Mapping[str, Entry], context: Context) -> str:
 def warn_of_called_host_names(app: AppSpec, context: Context) -> None:
     """Warn if a service seems to call another by its `hostname`. The engine answers for that name
     with all such containers of the node, and cannot be told not to."""
-    named = [one for one in app.services if _could_lose_calls(one)]
+    warned = _warn_of_kept_addresses(app, context)
+    named = [one for one in app.services if _could_lose_calls(one) and one.name not in warned]
     callers: dict[str, set[str]] = {}
     for caller in app.services if named else ():
         for word in _mentioned(caller):
@@ -46,12 +49,40 @@ def warn_of_called_host_names(app: AppSpec, context: Context) -> None:
             )
 
 
+def _warn_of_kept_addresses(app: AppSpec, context: Context) -> set[str]:
+    """Warn of services behind a proxy of the app, and return their names. The name that the proxy
+    calls is usually in a file or in its image."""
+    proxies = {
+        word.lower(): one.name
+        for one in app.services
+        if _RESOLVES_ONCE.search(f"{one.name} {one.task.container.image}")
+        for word in _mentioned(one)
+        if word not in {one.name, one.task.container.hostname}
+    }
+    warned = set()
+    for service in filter(_is_named, app.services):
+        name, full = service.task.container.hostname, f"{service.name}.{app.name}"
+        proxy = proxies.get(name.lower()) or proxies.get(service.name.lower())
+        if proxy and full.lower() not in proxies and not database_mounts(service.task):
+            warned.add(service.name)
+            context.problems.warn(
+                context.place(("services", service.name, "hostname")),
+                f"if {proxy} calls {excerpt(name)}, it can keep the address of one container, and "
+                f"fail from the next release of {service.name} until you restart {proxy}",
+                f"Let it call `{full}`. Or replace `hostname` with a network alias and then "
+                f"restart {proxy}, unless {service.name} keeps data under its host name.",
+            )
+    return warned
+
+
+def _is_named(service: ServiceSpec) -> bool:
+    container = service.task.container
+    return has_common_host_name(container) and not (container.networking.mode or service.is_job)
+
+
 def _could_lose_calls(service: ServiceSpec) -> bool:
     """Whether it has such a name, and its old task serves while a new one starts."""
-    container = service.task.container
-    if not has_common_host_name(container) or container.networking.mode:
-        return False
-    return not (service.is_stateful or service.is_job or runs_alone(service))
+    return _is_named(service) and not (service.is_stateful or runs_alone(service))
 
 
 def _mentioned(service: ServiceSpec) -> Iterator[str]:

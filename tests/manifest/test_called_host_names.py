@@ -38,3 +38,24 @@ def test_a_host_name_that_another_service_mentions_is_warned_of(tmp_path, name, 
 )
 def test_other_host_names_are_not(tmp_path, api, web):
     assert warnings(tmp_path, api, web) == []
+
+
+@pytest.mark.parametrize(
+    ("api", "web", "is_warned"),
+    [
+        ("", "depends_on: [api]", True),
+        ("", "environment: {TO: back}", True),
+        ("volumes: ['d:/d']", "depends_on: [api]", True),
+        ("volumes: ['d:/var/lib/mysql']", "depends_on: [api]", False),
+        ("", "depends_on: [api], environment: {TO: api.shop}", False),
+        ("", "hostname: front, environment: {NAME: front}", False),
+    ],
+)
+def test_nginx_keeps_the_address_of_a_host_name(tmp_path, api, web, is_warned):
+    services = f"api: {{image: i, hostname: back, {api}}}, web: {{image: nginx, {web}}}"
+    found = loaded(tmp_path, f"name: shop\nservices: {{{services}}}\nvolumes: {{d: }}")
+    said = (
+        "if web calls 'back', it can keep the address of one container, and fail from the next "
+        "release of api until you restart web"
+    )
+    assert [one.message for one in found.warnings] == ([said] if is_warned else [])
