@@ -186,7 +186,6 @@ def _import(source: Path, path: Path, loaded: "Loaded") -> None:
     """Write the imported file with comments."""
     from orb.encodings import decoded
     from orb.manifest.diagnostics import Severity
-    from orb.manifest.files import overrides
     from orb.manifest.new_manifest import commented
     from orb.manifest.proxy_suggestions import with_suggested
 
@@ -211,8 +210,24 @@ def _import(source: Path, path: Path, loaded: "Loaded") -> None:
     click.echo(f"{path} is written.")
     services = count(len(loaded.app.services), "service")
     note(f"{services}, {count(len(remarks), 'remark')}: see the lines with `# orb:` in {path}.")
-    for other in overrides(source, "default", found=True):
-        note(f"{other} is an override of {source}: rename it to match {path}.")
+    _note_unread(source, path)
+
+
+def _note_unread(source: Path, path: Path) -> None:
+    """Name the files that `apply` would not read. Compose still needs its own."""
+    from orb.manifest.files import NAMES, compose_overrides
+    from orb.manifest.load import listed_manifests
+
+    if listed := listed_manifests(os.environ):
+        if os.path.realpath(path) not in map(os.path.realpath, listed):
+            note(f"COMPOSE_FILE lists other files: {path} is ignored until you name it there.")
+        return
+    for other in compose_overrides(source)[:1]:
+        if path.name not in NAMES:
+            note(f"{other} is an override of {source}: name it with -f after {path}.")
+        elif not compose_overrides(path):
+            copy = path.with_suffix(".override.yaml")
+            note(f"{other} is an override of {source}: copy it to {copy}, or it is ignored.")
 
 
 @click.command()

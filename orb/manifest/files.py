@@ -3,7 +3,7 @@
 import os
 import stat
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, field
@@ -270,3 +270,26 @@ def _beside(first: Path, kind: str) -> tuple[Path, ...]:
 def _paths_beside(first: Path, kind: str) -> list[Path]:
     suffixes = dict.fromkeys((first.suffix, ".yaml", ".yml"))
     return [first.with_name(f"{first.stem}.{kind}{suffix}") for suffix in suffixes]
+
+
+def warn_of_left_override(first: Path, problems: Problems, *, found: bool) -> None:
+    """Warn if Compose would merge an override, but the manifest that was found has none."""
+    if not found or first.stem != "orb" or compose_overrides(first):
+        return
+    for path in compose_overrides(first.with_name("compose.yaml"))[:1]:
+        problems.warn(
+            Place(str(path)),
+            f"this file is ignored, because the manifest is called {first.name}",
+            "Copy it to orb.override.yaml. If it is only for Compose, create that file empty.",
+        )
+
+
+def warn_of_misnamed(found: Sequence[Path], target_environment: str, problems: Problems) -> None:
+    """Warn of files with the settings of the environment that do not apply."""
+    first, named = found[0], {path.absolute() for path in found}
+    others = overrides_of_others(first, target_environment)
+    if named.isdisjoint(path.absolute() for path in others):
+        for path in others:
+            message = f"this file is ignored, because the manifest is called {first.name}"
+            remedy = f"Rename it to {first.stem}.{target_environment}{path.suffix}."
+            problems.warn(Place(str(path)), message, remedy)

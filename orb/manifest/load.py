@@ -48,7 +48,8 @@ from orb.manifest.files import (
     manifest_in,
     other_manifests,
     overrides,
-    overrides_of_others,
+    warn_of_left_override,
+    warn_of_misnamed,
 )
 from orb.manifest.fixed_addresses import warn_of_fixed_addresses, warn_of_ports_without_bridge
 from orb.manifest.hardware import warn_of_hardware
@@ -190,6 +191,12 @@ def asked_name(environment: Mapping[str, str], target_environment: str, problems
     return variables.get("COMPOSE_PROJECT_NAME", "")
 
 
+def listed_manifests(environment: Mapping[str, str]) -> tuple[Path, ...]:
+    """The files that COMPOSE_FILE selects in the current folder."""
+    problems = Problems()
+    return _listed(environment, DEFAULT_ENVIRONMENT, Files(problems), problems)
+
+
 def _context(
     assembly: Assembly, folder: Path, variables: Mapping[str, str], *, here: bool
 ) -> Context:
@@ -279,19 +286,9 @@ def _manifests(
             problems.warn(Place(str(other)), message, "Keep one of them, or name all with -f.")
     if target_environment == DEFAULT_ENVIRONMENT:
         _note_ignored(called_default(found[0]), found, "-f", problems)
-    _warn_of_misnamed(found, target_environment, problems)
+        warn_of_left_override(found[0], problems, found=was_found)
+    warn_of_misnamed(found, target_environment, problems)
     return (*found, *_unnamed(more, found, problems))
-
-
-def _warn_of_misnamed(found: Sequence[Path], target_environment: str, problems: Problems) -> None:
-    """Warn of files with the settings of the environment that do not apply."""
-    first, named = found[0], {path.absolute() for path in found}
-    others = overrides_of_others(first, target_environment)
-    if named.isdisjoint(path.absolute() for path in others):
-        for path in others:
-            message = f"this file is ignored, because the manifest is called {first.name}"
-            remedy = f"Rename it to {first.stem}.{target_environment}{path.suffix}."
-            problems.warn(Place(str(path)), message, remedy)
 
 
 def _unnamed(more: Sequence[Path], found: Sequence[Path], problems: Problems) -> list[Path]:

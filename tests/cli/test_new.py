@@ -305,3 +305,23 @@ def test_only_a_regular_file_is_replaced(folder: Path) -> None:
         2,
         "error: out is not a regular file\n  → name a file with -f\n",
     )
+
+
+@pytest.mark.parametrize(
+    ("variables", "target", "said"),
+    [
+        ("", "orb.yaml", ["copy it to orb.override.yaml, or it is ignored."]),
+        ("", "mine.yaml", ["name it with -f after mine.yaml."]),
+        ("", "compose.yaml", []),
+        ("COMPOSE_FILE=compose.yml", "orb.yaml", ["orb.yaml is ignored until you name it there."]),
+        ("COMPOSE_FILE=./orb.yaml", "orb.yaml", []),
+    ],
+)
+def test_an_import_names_the_files_that_would_be_ignored(
+    folder: Path, variables: str, target: str, said: list[str]
+) -> None:
+    for name in ("compose.yml", "compose.override.yml"):
+        (folder / name).write_text("services: {web: {image: i}}")
+    (folder / ".env").write_text(variables)
+    notes = orbctl("--from", "compose.yml", "-f", target).stderr.splitlines()[1:]
+    assert [one.partition(": ")[2] for one in notes] == said

@@ -168,3 +168,17 @@ def test_a_missing_pwd_is_explained(tmp_path: Path) -> None:
             "its data there."
         )
     ]
+
+
+def test_an_override_that_an_import_has_left_behind_is_warned_of(tmp_path: Path) -> None:
+    (tmp_path / "orb.yaml").write_text(TEXT)
+    (tmp_path / "docker-compose.override.yml").write_text(TEXT)
+
+    def warnings(path: Path, environment: str = "default") -> list[str]:
+        found = load([path], environment={}, target_environment=environment)
+        return [one.message for one in found.warnings]
+
+    assert warnings(tmp_path) == ["this file is ignored, because the manifest is called orb.yaml"]
+    assert warnings(tmp_path, "prod") == warnings(tmp_path / "orb.yaml") == []
+    (tmp_path / "orb.override.yaml").touch()
+    assert warnings(tmp_path) == []
