@@ -26,6 +26,8 @@ def note(state: State, old: Node | None, facts: NodeFacts) -> None:
     if state.rules < last_uses.LAST_USES_RULES or not (is_first or state.recoveries):
         return
     new = {*filter(is_nameless, facts.volumes)}.difference(old.facts.volumes if old else ())
+    if not state.recoveries:  # it may be a clone of another node, or have a new name
+        new = {one for one in new if state.nodes_with_volume[one] == 1}
     if new:
         new.difference_update(*_explained(state, facts.name))
     keys = dict.fromkeys(filter(None, map(replica_of, sorted(new))))
@@ -42,12 +44,10 @@ def note_known(state: State) -> None:
 
 def _explained(state: State, name: NodeName) -> Iterator[tuple[str, ...]]:
     """The volumes that the node had before its removal. Without a recovery also those of all other
-    nodes: it may be a clone, or have a new name."""
+    removed nodes."""
     for other, removed in state.removed_nodes.items():
         if other == name or not state.recoveries:
             yield removed.facts.volumes
-    if not state.recoveries:
-        yield from (node.facts.volumes for node in state.nodes.values() if node.name != name)
 
 
 def _has_been_on(state: State, key: ReplicaKey, name: NodeName) -> bool:

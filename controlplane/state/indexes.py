@@ -147,6 +147,7 @@ def put_node(state: State, node: Node) -> None:
     state.reserved.setdefault(node.name, Resources())
     _note_left(state, node.name, () if old is None else old.left, node.left)
     _note_used(state, node.name, () if old is None else old.used, node.used)
+    _count_volumes(state, () if old is None else old.facts.volumes, node.facts.volumes)
     if old is not None and old.blocks != node.blocks:
         state.assigned_at[node.name] = state.index
     if old is not None and _reached_at(old) != _reached_at(node):
@@ -160,6 +161,7 @@ def drop_node(state: State, name: NodeName) -> None:
     node = state.nodes.pop(name)
     _note_left(state, name, node.left, ())
     _note_used(state, name, node.used, ())
+    _count_volumes(state, node.facts.volumes, ())
     state.reserved.pop(name, None)
     state.assigned_at.pop(name, None)
 
@@ -181,6 +183,16 @@ def _note_used(state: State, node: NodeName, old: tuple[Use, ...], new: tuple[Us
         for use in old:
             del state.used_on[use.key]
         state.used_on.update((use.key, (node, use)) for use in new)
+
+
+def _count_volumes(state: State, old: tuple[str, ...], new: tuple[str, ...]) -> None:
+    if old is not new:
+        counts = state.nodes_with_volume
+        for volume in dict.fromkeys(old):
+            if others := counts.pop(volume, 1) - 1:
+                counts[volume] = others
+        for volume in dict.fromkeys(new):
+            counts[volume] = counts.get(volume, 0) + 1
 
 
 def spec_key(task: Task) -> SpecKey:
@@ -240,10 +252,11 @@ def rebuild(state: State) -> None:
     for service in state.services.values():
         state.services_of_app.setdefault(service.key.owner, {})[service.key.service] = None
         _claim(state, service)
-    state.left_on, state.used_on = {}, {}
+    state.left_on, state.used_on, state.nodes_with_volume = {}, {}, {}
     for node in state.nodes.values():
         _note_left(state, node.name, (), node.left)
         _note_used(state, node.name, (), node.used)
+        _count_volumes(state, (), node.facts.volumes)
     state.ties = {}
     for app in state.services_of_app:
         tie(state, app)

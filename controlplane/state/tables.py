@@ -155,6 +155,8 @@ class State:
     """The nodes with data of deleted replicas, by the first word of `Node.left`."""
     used_on: dict[str, tuple[NodeName, Use]] = field(default_factory=dict)
     """Each entry of `Node.used` by its key, with the node."""
+    nodes_with_volume: dict[str, int] = field(default_factory=dict)
+    """How many nodes report each volume; no row for none."""
     assigned_at: dict[NodeName, int] = field(default_factory=dict)
     """The index of the last change of a node's assignments. A restore sets all to its own index."""
     places: dict[int, ServiceKey] = field(default_factory=dict)

@@ -5,11 +5,12 @@ from pathlib import Path
 import pytest
 
 from controlplane.state.commands import DeleteApp
+from controlplane.state.found_volumes import node_of
 from controlplane.state.tables import Task
 from orb.ids import AppKey
 from orb.lifecycle import Availability, TaskState
 from orb.work import Report
-from tests.factories import a_service_spec, a_task_spec, a_volume
+from tests.factories import a_replica_key, a_service_spec, a_task_spec, a_volume
 from tests.reconcilers.restoring import Restored, anonymous
 from tests.reconcilers.settling import runs_well
 from tests.reconcilers.unnamed_volumes import service
@@ -150,3 +151,13 @@ def test_a_sibling_shows_whether_it_has_volumes(cluster: Restored, image: str, n
 def test_a_name_that_would_break_a_record_gets_no_mark(cluster: Restored) -> None:
     cluster.has("n4", f"a/1 {anonymous()}")
     assert cluster.state.used_on == {}
+
+
+@pytest.mark.parametrize(("holders", "marked"), [(0, "n4"), (1, None), (2, None)])
+def test_a_clone_gets_no_mark(cluster: Restored, holders: int, marked: str | None) -> None:
+    for node in ("n1", "n2"):
+        cluster.has(node, anonymous())
+    for node in ("n1", "n2")[holders:]:
+        cluster.has(node)
+    cluster.has("n4", anonymous())
+    assert node_of(cluster.state, a_replica_key("db/1")) == marked

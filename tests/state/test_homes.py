@@ -138,7 +138,7 @@ def test_who_comes_back_gets_the_data_that_it_used_last_not_older_data_of_anothe
     for name in ("n1", "n2"):
         node = state.nodes[NodeName(name)]
         facts = replace(node.facts, volumes=("default.shop.data",))
-        state.nodes[node.name] = replace(node, facts=facts)
+        indexes.put_node(state, replace(node, facts=facts))
     assert again(state, a_database(a_volume())) == "n2"
     assert again(state, replace(a_database(a_volume()), name="postgres")) == "n2"
 
