@@ -116,6 +116,7 @@ class Dispatcher:
     async def check_recoveries(self, node: NodeName, cluster: str, known: Sequence[str]) -> None:
         """Raise Conflict if the recoveries *known* to an agent have superseded this *cluster*, else
         what `enter` raises on a server that does not lead."""
+        self.belonging.check_recorded(self._agreement.status())
         await self._be_sure()
         await self.belonging.learn(node, cluster)
         if cluster == self.state.cluster:

@@ -5,6 +5,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from controlplane.dispatcher.unknown_tasks import WAIT_S_MAX
+from controlplane.raft.log import LogStatus, Role
 from controlplane.state.forgotten import how_to_return, is_forgotten, key_of_certificate
 from controlplane.state.node_names import why_refused
 from controlplane.state.tables import State
@@ -23,6 +24,7 @@ _AHEAD: Final = (
     ". Its certificate is dated in the future: first correct the clocks of the servers and of the "
     "machine with the CA"
 )
+_UNRECORDED: Final = "this server has not recorded its recovery yet"
 NAMING_PAUSE_S: Final = 0.1
 NAMING_PAUSES_MAX: Final = 20
 """Pauses of an agent until the cluster has taken its identity; then it is asked to call again."""
@@ -53,6 +55,10 @@ class Belonging:
     def _is_recovered(self) -> bool:
         """Whether the data was recovered, by this server or by one that it has joined."""
         return bool(self.own_recovery or self._state.recoveries)
+
+    @property
+    def _is_unrecorded(self) -> bool:
+        return bool(self.own_recovery) and self.own_recovery not in self._state.recoveries
 
     async def identity(self, new: str) -> str:
         """The identity for a cluster that has none. Recovered data of the first release waits for
@@ -142,12 +148,18 @@ class Belonging:
         is_removed = node in self._state.forgotten and node not in self._state.nodes
         return is_removed and (certified_at or 0) > self._clock.now() + CLOCK_SLACK_MINUTES * 60_000
 
+    def check_recorded(self, status: LogStatus) -> None:
+        """Raises Unavailable until the only server has recorded its recovery: volumes that a node
+        reports earlier would count as known to the copy. Beside servers of 0.1 it never could."""
+        if self._is_unrecorded and status.role is Role.LEADER and len(status.members) == 1:
+            raise Unavailable(_UNRECORDED)
+
     def check_recoveries(self, node: NodeName, recoveries: Sequence[str]) -> None:
         """Raises LeftOver if the *recoveries* that *node* knows have superseded this cluster, or
         Unavailable if it only seems so because this server has just begun to lead."""
         if is_left_over(self._state.recoveries, recoveries):
-            if self.own_recovery and self.own_recovery not in self._state.recoveries:
-                raise Unavailable("this server has not recorded its recovery yet")
+            if self._is_unrecorded:
+                raise Unavailable(_UNRECORDED)
             self._remember(node, LeftOver)
             raise LeftOver(
                 f"these servers are from before an `orb-server recover` that {node} knows: its "

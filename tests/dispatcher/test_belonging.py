@@ -176,3 +176,19 @@ def test_an_agent_that_knows_of_identities_hears_of_it_first_and_when_it_is_give
 def test_an_agent_of_the_first_release_hears_nothing_that_it_does_not_know() -> None:
     messages = Session(N1, []).messages(State(cluster="one"), Encoder())
     assert [message.WhichOneof("message") for message in messages] == ["assignments"]
+
+
+def test_the_only_server_takes_no_agent_before_it_has_recorded_its_recovery() -> None:
+    async def story() -> None:
+        scene = Scene()
+        scene.dispatcher.belonging.own_recovery = "a"
+        await scene.dispatcher.check_recoveries(N1, "", [])  # the other servers may be of 0.1
+
+        scene.log.become(members=scene.log.now.members[:1])
+        with pytest.raises(Unavailable, match="has not recorded its recovery yet"):
+            await scene.dispatcher.check_recoveries(N1, "", [])
+
+        scene.dispatcher.state.recoveries = ("a",)
+        await scene.dispatcher.check_recoveries(N1, "", [])
+
+    run(story())
