@@ -12,7 +12,7 @@ from typing import Final, Protocol
 
 import msgspec
 
-from agent.runtime.data_disks import DataDisks
+from agent.runtime.data_disks import NOTES, DataDisks
 from orb.ids import AppKey, TaskId
 from orb.logs import Logger
 from orb.work import Assignment, Report
@@ -88,7 +88,7 @@ class DiskStore:
     def __init__(self, directory: Path, node: str = "") -> None:
         self._tasks = directory / "tasks"
         self._damaged = directory / "damaged"
-        self.disks = DataDisks(directory.absolute() / "disks", node=node)
+        self.disks = DataDisks(directory.absolute() / NOTES, node=node)
         self._tasks.mkdir(mode=0o700, parents=True, exist_ok=True)
         self._decoder = msgspec.json.Decoder(_File)
         self._failing = False

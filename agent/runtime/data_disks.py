@@ -1,4 +1,4 @@
-"""Remembers the disks on which tasks had bound paths.
+"""Remembers the disks on which tasks had bound paths or volumes.
 
 After a boot, such a disk may be mounted late or not at all. A task would then start on an empty
 folder below the mount point, and the disk would later hide what it has written there.
@@ -25,6 +25,8 @@ from orb.host_paths import is_a_file, is_everywhere
 from orb.spec import MountKind
 from orb.work import Assignment
 
+NOTES: Final = "disks"
+"""The folder of the notes, in the data folder of the agent."""
 TRIES_BEFORE_MOVE: Final = 5
 """A task without data of its own waits for this many retries, about 15 s. Then it fails as with a
 missing path, and the servers try other nodes."""
@@ -109,7 +111,18 @@ class DataDisks:
                 break
         return ""
 
-    def _look(self, folder: Path, path: str, *, is_awaited: bool) -> str:
+    def check_volume(self, path: Path, engine: Path) -> None:
+        """Remember the disk of a volume's folder. Raises RuntimeFailure if it is not mounted. That
+        of the folder *engine* does not count: an engine may mount its folder on itself."""
+        if self._folder is None:
+            return
+        ignored = (engine, *engine.parents)
+        if why := self._look(self._folder, str(path), ignored, is_awaited=True):
+            raise RuntimeFailure(why, temporary=True)
+
+    def _look(
+        self, folder: Path, path: str, ignored: Sequence[Path] = (), *, is_awaited: bool
+    ) -> str:
         try:
             real = Path(os.path.realpath(path))
         except (OSError, ValueError):
@@ -119,6 +132,8 @@ class DataDisks:
         mounted = {Path(one.point): one.kind for one in entries if one.kind != "autofs"}
         known = _known(folder) if mounted else {}
         for point in (real, *real.parents)[:-1]:
+            if point in ignored:
+                break
             note = folder / quote(os.fsencode(point), safe="")
             if point in mounted:
                 if point not in known and mounted[point] not in IN_MEMORY:

@@ -4,6 +4,13 @@ from contextlib import suppress
 from pathlib import Path
 
 from agent.runtime.base import not_written
+from agent.runtime.strict_paths import is_dir
+
+
+def is_seen(mountpoint: str) -> bool:
+    """Whether this process sees the volume that the engine has just created: otherwise the engine
+    would not see our folders either."""
+    return is_dir(Path(mountpoint))
 
 
 def is_made(folder: Path) -> bool:

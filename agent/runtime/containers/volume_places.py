@@ -8,7 +8,7 @@ they would still lead to the former place.
 import contextlib
 import datetime as dt
 import math
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -18,6 +18,7 @@ from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.anonymous_volumes import Container
 from agent.runtime.containers.body import LABEL_OWNER
 from agent.runtime.containers.engine import Engine
+from agent.runtime.mount_table import mount_entries, mount_table
 from agent.runtime.strict_paths import exists, is_dir
 from orb.logs import Logger
 from orb.volumes import VOLUMES_FOLDER
@@ -61,6 +62,26 @@ def check_folder(volume: Volume) -> None:
             f"deleted, `docker volume rm {name}` is the first step to let it start empty",
             temporary=True,
         )
+
+
+def check_not_replaced(volume: Volume, table: Callable[[], str] = mount_table) -> None:
+    """Raise RuntimeFailure if a new container would get the former folder of a volume, as after a
+    restore with `mv`: the engine mounts a volume only for its first user."""
+    if not is_folder_of_ours(volume):
+        return
+    folder, point, name = _device(volume), volume.get("Mountpoint", ""), volume["Name"]
+
+    def is_mounted() -> bool:
+        return any(one.point == point for one in mount_entries(table()))
+
+    with contextlib.suppress(OSError):
+        if is_mounted() and not folder.samefile(point) and is_mounted():  # its last user may end
+            raise RuntimeFailure(
+                f"{folder} was replaced, but the Docker Engine still uses the former folder: stop "
+                f"all that `docker ps -f volume={name}` lists, or restart the engine if it lists "
+                "nothing",
+                temporary=True,
+            )
 
 
 def hides(volume: Volume, folder: Path) -> bool:

@@ -39,18 +39,21 @@ from agent.runtime.containers.mounts import OwnVolumes
 from agent.runtime.containers.moving import moved
 from agent.runtime.containers.plugin_volumes import with_folders_only_here
 from agent.runtime.containers.replica_containers import containers_of
-from agent.runtime.containers.volume_folders import is_made
+from agent.runtime.containers.volume_folders import is_made, is_seen
 from agent.runtime.containers.volume_list import all_volumes
 from agent.runtime.containers.volume_options import with_fitting_volumes
 from agent.runtime.containers.volume_places import (
     SHARED,
     Volume,
     check_folder,
+    check_not_replaced,
     create_in_engine,
     hides,
+    is_folder_of_ours,
     left_behind,
     past_users,
 )
+from agent.runtime.data_disks import NOTES, DataDisks
 from agent.runtime.former_volumes import NOT_HERE, FormerVolumes
 from agent.runtime.strict_paths import is_dir
 from orb.ids import AppKey, ReplicaKey
@@ -74,6 +77,7 @@ class Volumes:
         self._engine = engine
         self._owner = owner
         self._file = book
+        self._disks = DataDisks(book and book.absolute().with_name(NOTES))
         self._book: dict[str, str] = _read(book)
         """The full name by the engine's name of a volume; and with the prefix SHARED, by a volume's
         full name the other app's volume that contains its data."""
@@ -209,6 +213,8 @@ class Volumes:
 
     async def _have(self, name: str, labels: Mapping[str, str]) -> None:
         found, root = await self._inspect(name), await self._folders()
+        if root is not None and (not found or is_folder_of_ours(found)):
+            self._disks.check_volume(root / name, root.parent)
         if found and root is not None and hides(found, root / name):
             await self._remove_empty(name, root / name)
             found = None
@@ -219,6 +225,7 @@ class Volumes:
         if found:
             if root is not None:  # else only the engine knows the volumes
                 check_folder(found)
+                check_not_replaced(found)
         else:
             if root is None or not is_dir(root / name):
                 self._check_new(name, labels[LABEL_VOLUME], root, former)
@@ -278,7 +285,7 @@ class Volumes:
         is_new = is_made(folder)
         options = {"type": "none", "o": "bind", "device": str(folder)}
         made = await self._engine.change(api.create_volume, name, "local", options, dict(labels))
-        if _is_seen(made["Mountpoint"]):
+        if is_seen(made["Mountpoint"]):
             return True
         await self._engine.change(api.remove_volume, name)
         if is_new:
@@ -379,12 +386,6 @@ class Volumes:
         log.info("takes over data without a name", replica=replica.name, folder=folder)
         async with self._moving.setdefault(name, asyncio.Lock()):
             return await moved(Path(data), root / name) or is_dir(root / name)
-
-
-def _is_seen(mountpoint: str) -> bool:
-    """Whether this process sees the volume that the engine has just created: otherwise the engine
-    would not see our folders either."""
-    return is_dir(Path(mountpoint))
 
 
 def _read(book: Path | None) -> dict[str, str]:
