@@ -147,9 +147,9 @@ class DataDisks:
             # Older files lay hidden below the disk; newer ones were moved here.
             if changed_s <= known[point] or not _has_files(real):
                 return (
-                    f"{path} was on a disk at {point}, which is not mounted: mount it. If it is "
-                    f"gone for good, `rm {for_shell(str(note))}` on this node lets tasks start "
-                    "without its data"
+                    f"{path} was on a disk at {point}, which is not mounted: mount it, unless you "
+                    "have moved its data here. If it is gone for good, "
+                    f"`rm {for_shell(str(note))}` on this node lets tasks start without its data"
                 )
         return ""
 

@@ -42,8 +42,9 @@ class Machine:
 
     def message(self, path: Path) -> str:
         return (
-            f"{path} was on a disk at {self.point}, which is not mounted: mount it. If it is gone "
-            f"for good, `rm {self.note}` on this node lets tasks start without its data"
+            f"{path} was on a disk at {self.point}, which is not mounted: mount it, unless you "
+            f"have moved its data here. If it is gone for good, `rm {self.note}` on this node lets "
+            "tasks start without its data"
         )
 
     def _table(self) -> str:

@@ -56,7 +56,8 @@ def test_a_volume_waits_while_its_former_folder_is_mounted(tmp_path: Path) -> No
     assert failure.value.temporary
     assert str(failure.value) == (
         f"{folder} was replaced, but the Docker Engine still uses the former folder: stop all that "
-        "`docker ps -f volume=db` lists, or restart the engine if it lists nothing"
+        "`docker ps -f volume=db` lists. If it lists nothing, restart the agent, and if that does "
+        "not help, the engine"
     )
 
     check_not_replaced(volume, lambda: "")

@@ -66,7 +66,8 @@ def check_folder(volume: Volume) -> None:
 
 def check_not_replaced(volume: Volume, table: Callable[[], str] = mount_table) -> None:
     """Raise RuntimeFailure if a new container would get the former folder of a volume, as after a
-    restore with `mv`: the engine mounts a volume only for its first user."""
+    restore with `mv`: the engine mounts a volume only for its first user. An agent with private
+    mounts sees those from the time of its start."""
     if not is_folder_of_ours(volume):
         return
     folder, point, name = _device(volume), volume.get("Mountpoint", ""), volume["Name"]
@@ -78,8 +79,8 @@ def check_not_replaced(volume: Volume, table: Callable[[], str] = mount_table) -
         if is_mounted() and not folder.samefile(point) and is_mounted():  # its last user may end
             raise RuntimeFailure(
                 f"{folder} was replaced, but the Docker Engine still uses the former folder: stop "
-                f"all that `docker ps -f volume={name}` lists, or restart the engine if it lists "
-                "nothing",
+                f"all that `docker ps -f volume={name}` lists. If it lists nothing, restart the "
+                "agent, and if that does not help, the engine",
                 temporary=True,
             )
 
