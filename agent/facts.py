@@ -118,7 +118,7 @@ class MachineFacts:
         self._keep(answer)
         folders = await self._written_folders()
         is_read_only = await asyncio.to_thread(_is_any_read_only, folders)
-        is_full = is_read_only or any(map(_lacks_room, folders))
+        is_full = is_read_only or any(map(lacks_room, folders))
         return replace(await self._with(answer), disk_full=is_full, disk_read_only=is_read_only)
 
     async def _written_folders(self) -> tuple[Path, ...]:
@@ -252,12 +252,12 @@ def _is_any_read_only(folders: Iterable[Path]) -> bool:
         real = folder.resolve()
         points = (str(path) for path in (real, *real.parents))
         mount = next((mounts[point] for point in points if point in mounts), None)
-        if mount is not None and _takes_no_writes(mount):
+        if mount is not None and takes_no_writes(mount):
             return True
     return False
 
 
-def _takes_no_writes(mount: MountEntry) -> bool:
+def takes_no_writes(mount: MountEntry) -> bool:
     """The file system decides: a mount may be read-only for this agent alone. A root that was
     mounted read-only is immutable, and the engine writes elsewhere; errors leave the mount's flags
     as they were. Newer kernels mark ext4 with `emergency_ro` instead of `ro`."""
@@ -266,7 +266,7 @@ def _takes_no_writes(mount: MountEntry) -> bool:
     return "emergency_ro" in options or ("ro" in options and not is_immutable)
 
 
-def _lacks_room(folder: Path) -> bool:
+def lacks_room(folder: Path) -> bool:
     """File systems without a limit report no size."""
     try:
         space = shutil.disk_usage(folder)

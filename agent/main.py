@@ -194,7 +194,8 @@ async def _serve(config: AgentConfig) -> Collection[str]:
     places = places_of(config, runtime.name)
 
     def remark() -> str:
-        return missing() or kept.trouble or made.trouble(ip) or places.trouble()
+        of_setup = missing() or kept.trouble or made.trouble(ip) or places.trouble()
+        return "; also, ".join(filter(None, (of_setup, parts.remark())))
 
     agent = Agent(replace(parts, remark=remark))
     kept.remember(ip, has_engine=has_engine)
@@ -239,6 +240,13 @@ def _parts(
     store = DiskStore(config.data, config.name)
     facts = MachineFacts(offer, runtime, config.data, store.apps)
     memory = memory_folder(config.memory, mount_table())
+    gauge = KernelGauge(
+        TaskReader(clock, in_containers=runtime.name == RuntimeKind.DOCKER.value),
+        NodeReader(clock),
+        config.data,
+        runtime.images,
+        clock,
+    )
     return AgentParts(
         addresses=[str(server) for server in config.servers],
         dial=dial_with(config.certs, config.name, memory and memory / owner_of(config) / "session"),
@@ -252,13 +260,8 @@ def _parts(
         facts=facts,
         last_facts=facts.last,
         meter=UsageMeter(config.data),
-        gauge=KernelGauge(
-            TaskReader(clock, in_containers=runtime.name == RuntimeKind.DOCKER.value),
-            NodeReader(clock),
-            config.data,
-            runtime.images,
-            clock,
-        ),
+        gauge=gauge,
+        remark=lambda: gauge.trouble,
         image_folder=config.data / "images",
         image_days=config.image_days,
         network=made.network,

@@ -11,6 +11,7 @@ from typing import Final, Protocol
 
 from agent.metrics.node import NodeReader
 from agent.metrics.tasks import TaskReader
+from agent.metrics.volume_disks import disk_trouble, volume_folders
 from agent.runtime.base import ImageStore, Running, RuntimeFailure
 from orb.clock import Clock
 from orb.concurrency import run_until_set
@@ -65,6 +66,8 @@ class KernelGauge:
         self._clock = clock
         self._folders: tuple[str, ...] = ()
         self._blind = 0
+        self.trouble = ""
+        """What was wrong with a separate disk of volumes at the last reading."""
 
     async def read(self, known: Sequence[Running]) -> MetricsReport:
         """Measure the tasks in small groups, so that a machine with thousands of them stays
@@ -77,7 +80,10 @@ class KernelGauge:
         self._tasks.keep(running)
         self._note(len(running), len(tasks))
         sources = [source for each in known for source in each.sources]
-        folders = [self._data, *await self._engine_folders(), *sources]
+        engine = await self._engine_folders()
+        volumes = volume_folders(engine[-1], sources) if engine else []
+        self.trouble = await asyncio.to_thread(disk_trouble, volumes, [self._data, *engine])
+        folders = [self._data, *engine, *volumes, *sources]
         return MetricsReport(
             node=await asyncio.to_thread(self._node.read, folders), tasks=tuple(tasks)
         )

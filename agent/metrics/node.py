@@ -95,15 +95,20 @@ class NodeReader:
 
 def disks_of(folders: Iterable[str], proc: Path = Path("/proc")) -> tuple[DiskMetrics, ...]:
     """The local disks that hold the folders, in that order."""
-    mounts = {mount.point: mount for mount in mount_entries(mount_table(proc))}
     found: dict[str, DiskMetrics] = {}
-    for folder in dict.fromkeys(folders):
-        mount = _mount_of(folder, mounts)
-        if mount is None or not _is_local(mount) or _is_packed(mount) or mount.device in found:
+    for mount in local_mounts(folders, proc):
+        if mount.device in found:
             continue
         if len(found) < DISKS_MAX and (disk := _read(mount.point)) is not None:
             found[mount.device] = disk
     return tuple(found.values())
+
+
+def local_mounts(folders: Iterable[str], proc: Path) -> list[MountEntry]:
+    """The mounts of local disks that hold the folders, in that order."""
+    mounts = {mount.point: mount for mount in mount_entries(mount_table(proc))}
+    found = dict.fromkeys(_mount_of(folder, mounts) for folder in dict.fromkeys(folders))
+    return [mount for mount in found if mount and _is_local(mount) and not _is_packed(mount)]
 
 
 def _mount_of(folder: str, mounts: dict[str, MountEntry]) -> MountEntry | None:

@@ -1,0 +1,46 @@
+"""Separate disks of volumes are watched, also while the engine has not mounted the volumes."""
+
+import os
+from pathlib import Path
+from unittest.mock import AsyncMock
+
+import pytest
+
+from agent.metrics.gauge import KernelGauge
+from agent.metrics.node import NodeReader
+from agent.metrics.tasks import TaskReader
+from orb.clock import SystemClock
+
+ALL, ONE = "/engine/orb-volumes", "/engine/orb-volumes/db"
+FULL = "is full; free some space, or inodes (`df -i`)"
+READ_ONLY = "is read-only; `dmesg` may say why: repair it, and mount it writable"
+GIB = 1024**3
+
+
+@pytest.mark.parametrize(
+    ("mount", "free", "disks", "fault"),
+    [
+        (f"8:2 / {ALL} rw - ext4 /dev/b rw", GIB, [ALL], ""),
+        (f"8:2 / {ALL} rw - ext4 /dev/b rw", 0, [ALL], FULL),
+        (f"8:2 / {ONE} rw - ext4 /dev/b rw", 0, [ONE], FULL),
+        (f"8:2 / {ALL} ro - ext4 /dev/b ro", GIB, [ALL], READ_ONLY),
+        (f"8:2 / {ONE} rw - ext4 /dev/b ro", GIB, [ONE], READ_ONLY),
+        pytest.param(f"8:2 / {ONE} ro - ext4 /dev/b ro", 0, [ONE], "", id="on purpose"),
+        pytest.param(f"8:1 /x {ALL} rw - ext4 /dev/a rw", 0, [], "", id="the engine's disk"),
+        pytest.param(f"0:9 / {ALL} rw - nfs4 a:/b rw", 0, [], "", id="may hang"),
+    ],
+)
+async def test_the_disk_of_an_ended_task_is_watched(
+    monkeypatch: pytest.MonkeyPatch, mount: str, free: int, disks: list[str], fault: str
+) -> None:
+    table = f"1 0 8:1 / / rw - ext4 /dev/a rw\n2 1 {mount}"
+    space = os.statvfs_result((1, 1, GIB, free, free, 0, 0, 0, 0, 255))
+    monkeypatch.setattr("agent.metrics.node.mount_table", lambda _: table)
+    monkeypatch.setattr(os, "statvfs", lambda _: space)
+    clock, images = SystemClock(), AsyncMock(folders=AsyncMock(return_value=("/i", "/engine")))
+    gauge = KernelGauge(TaskReader(clock), NodeReader(clock), Path("/agent"), images, clock)
+
+    report = await gauge.read([AsyncMock(running=False, sources=["/engine/volumes/db/_data"])])
+
+    assert [disk.path for disk in report.node.disks] == ["/", *disks]
+    assert gauge.trouble == (fault and f"the disk of volumes at {disks[0]} {fault}")
