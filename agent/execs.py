@@ -49,7 +49,18 @@ async def _serve(terminal: Terminal, exchange: ExecExchange, wanted: pb.StartExe
         await terminal.resize(wanted.rows, wanted.columns)
     await exchange.send(pb.ExecFromTask(started=True))
     # No timeout: megabytes of sent output may still wait for a slow reader, and would be dropped.
-    await run_until_received(_send_output(terminal, exchange), _give_input(terminal, exchange))
+    await run_until_received(_send_all(terminal, exchange), _give_input(terminal, exchange))
+
+
+async def _send_all(terminal: Terminal, exchange: ExecExchange) -> None:
+    """Send the output, and then how the command has ended."""
+    try:
+        await _send_output(terminal, exchange)
+        last = pb.ExecFromTask(exit_code=await terminal.wait())
+    except RuntimeFailure as failure:
+        last = pb.ExecFromTask(lost=str(failure)[:ERROR_CHARACTERS_MAX])
+    await exchange.send(last)
+    await exchange.finish()
 
 
 async def _send_output(terminal: Terminal, exchange: ExecExchange) -> None:
@@ -60,8 +71,6 @@ async def _send_output(terminal: Terminal, exchange: ExecExchange) -> None:
                 await exchange.send(pb.ExecFromTask(stdout=piece))
             else:
                 await exchange.send(pb.ExecFromTask(stderr=piece))
-    await exchange.send(pb.ExecFromTask(exit_code=await terminal.wait()))
-    await exchange.finish()
 
 
 async def _give_input(terminal: Terminal, exchange: ExecExchange) -> None:

@@ -11,7 +11,7 @@ from controlplane.dispatcher.relays import ExecRelay
 from controlplane.edge import Context
 from controlplane.state.tables import Task
 from orb.concurrency import run_until_first_ends
-from orb.errors import Conflict, InvalidInput
+from orb.errors import Conflict, InvalidInput, Unavailable
 from orb.logs import Logger
 from orb.passwords import discreet
 from orb.v1 import agent_pb2
@@ -104,7 +104,7 @@ async def _start(requests: AsyncIterator[pb.ExecInput]) -> pb.ExecStart:
 
 
 async def _to_person(relay: ExecRelay, task: Task, context: Context) -> None:
-    """Relay the output of the command until it ends. Raises Conflict if it cannot start."""
+    """Relay the output of the command until it ends. Raises Conflict or Unavailable."""
     async for message in relay.incoming.read():
         match message.WhichOneof("message"):
             case "started":
@@ -119,6 +119,8 @@ async def _to_person(relay: ExecRelay, task: Task, context: Context) -> None:
                 return
             case "error":
                 raise Conflict(f"the command could not be started: {message.error}")
+            case "lost":
+                raise Unavailable(f"{task.node} has lost contact with the command: {message.lost}")
             case _:
                 continue  # an agent newer than this server
 

@@ -581,18 +581,20 @@ class SendLogsReply(_message.Message):
     def __init__(self) -> None: ...
 
 class ExecFromTask(_message.Message):
-    __slots__ = ("stdout", "stderr", "exit_code", "error", "started")
+    __slots__ = ("stdout", "stderr", "exit_code", "error", "started", "lost")
     STDOUT_FIELD_NUMBER: _ClassVar[int]
     STDERR_FIELD_NUMBER: _ClassVar[int]
     EXIT_CODE_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
     STARTED_FIELD_NUMBER: _ClassVar[int]
+    LOST_FIELD_NUMBER: _ClassVar[int]
     stdout: bytes
     stderr: bytes
     exit_code: int
     error: str
     started: bool
-    def __init__(self, stdout: _Optional[bytes] = ..., stderr: _Optional[bytes] = ..., exit_code: _Optional[int] = ..., error: _Optional[str] = ..., started: _Optional[bool] = ...) -> None: ...
+    lost: str
+    def __init__(self, stdout: _Optional[bytes] = ..., stderr: _Optional[bytes] = ..., exit_code: _Optional[int] = ..., error: _Optional[str] = ..., started: _Optional[bool] = ..., lost: _Optional[str] = ...) -> None: ...
 
 class ExecToTask(_message.Message):
     __slots__ = ("data", "end", "resize")

@@ -492,7 +492,7 @@ def test_a_command_runs_in_a_task(tmp_path: Path) -> None:
     ]
 
 
-@pytest.mark.parametrize("ending", ["error", "lost"])
+@pytest.mark.parametrize("ending", ["error", "engine", "lost"])
 def test_a_command_that_cannot_go_on_ends_with_a_clear_error(tmp_path: Path, ending: str) -> None:
     async def story(served: Serving) -> tuple[grpc.StatusCode, str]:
         agent = await with_task(served)
@@ -503,6 +503,8 @@ def test_a_command_that_cannot_go_on_ends_with_a_clear_error(tmp_path: Path, end
         far = agent.stub.ServeExec(metadata=(("orb-stream", str(wish.stream)),))
         if ending == "error":
             await far.write(agent_pb2.ExecFromTask(error="no such file"))
+        elif ending == "engine":
+            await far.write(agent_pb2.ExecFromTask(lost="no engine"))
         else:
             await far.write(agent_pb2.ExecFromTask(started=True))
             await call.read()
@@ -514,6 +516,7 @@ def test_a_command_that_cannot_go_on_ends_with_a_clear_error(tmp_path: Path, end
             grpc.StatusCode.FAILED_PRECONDITION,
             "the command could not be started: no such file",
         ),
+        "engine": (grpc.StatusCode.UNAVAILABLE, "n1 has lost contact with the command: no engine"),
         "lost": (grpc.StatusCode.UNAVAILABLE, "the connection to the agent of n1 was lost"),
     }
     assert serve(tmp_path, story) == expected[ending]
