@@ -44,8 +44,8 @@ def warn_of_called_host_names(app: AppSpec, context: Context) -> None:
                 context.place(("services", service.name, "hostname")),
                 f"calls to {excerpt(name)} can fail during a release: on its own node, a "
                 "`hostname` also leads to containers that are not ready",
-                f"Call `{service.name}.{app.name}` instead. Or replace `hostname` with a network "
-                "alias, unless the program keeps data under its host name.",
+                f"Call `{service.name}.{app.name}` instead. Or replace `hostname` with "
+                f"{_instead(service)}, unless the program keeps data under its host name.",
             )
 
 
@@ -69,10 +69,15 @@ def _warn_of_kept_addresses(app: AppSpec, context: Context) -> set[str]:
                 context.place(("services", service.name, "hostname")),
                 f"if {proxy} calls {excerpt(name)}, it can keep the address of one container, and "
                 f"fail from the next release of {service.name} until you restart {proxy}",
-                f"Let it call `{full}`. Or replace `hostname` with a network alias and then "
+                f"Let it call `{full}`. Or replace `hostname` with {_instead(service)} and then "
                 f"restart {proxy}, unless {service.name} keeps data under its host name.",
             )
     return warned
+
+
+def _instead(service: ServiceSpec) -> str:
+    """The engine also answers for the aliases of a service without a known port."""
+    return "a network alias" if service.task.ports else "a network alias plus its port in `expose`"
 
 
 def _is_named(service: ServiceSpec) -> bool:

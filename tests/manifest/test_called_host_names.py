@@ -59,3 +59,11 @@ def test_nginx_keeps_the_address_of_a_host_name(tmp_path, api, web, is_warned):
         "release of api until you restart web"
     )
     assert [one.message for one in found.warnings] == ([said] if is_warned else [])
+
+
+@pytest.mark.parametrize("image", ["i", "nginx"])
+@pytest.mark.parametrize("port", ["", "expose: [80]"])
+def test_an_alias_only_helps_with_a_port(tmp_path, image, port):
+    api, web = f"image: i, hostname: api, {port}", f"image: {image}, depends_on: [api]"
+    found = loaded(tmp_path, f"name: shop\nservices: {{api: {{{api}}}, web: {{{web}}}}}")
+    assert ["its port in `expose`" in one.remedy for one in found.warnings] == [not port]
