@@ -222,7 +222,7 @@ def _note_unread(source: Path, path: Path) -> None:
         if os.path.realpath(path) not in map(os.path.realpath, listed):
             note(f"COMPOSE_FILE lists other files: {path} is ignored until you name it there.")
         return
-    for other in compose_overrides(source)[:1]:
+    for other in compose_overrides(source)[:1] if source.name in NAMES else ():
         if path.name not in NAMES:
             note(f"{other} is an override of {source}: name it with -f after {path}.")
         elif not compose_overrides(path):

@@ -325,3 +325,10 @@ def test_an_import_names_the_files_that_would_be_ignored(
     (folder / ".env").write_text(variables)
     notes = orbctl("--from", "compose.yml", "-f", target).stderr.splitlines()[1:]
     assert [one.partition(": ")[2] for one in notes] == said
+
+
+def test_the_override_does_not_belong_to_a_file_of_another_name(folder: Path) -> None:
+    for name in ("compose.prod.yml", "compose.override.yml"):
+        (folder / name).write_text("services: {web: {image: i}}")
+    result = orbctl("--from", "compose.prod.yml")
+    assert (result.exit_code, result.stderr.splitlines()[1:]) == (0, [])
