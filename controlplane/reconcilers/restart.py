@@ -12,7 +12,6 @@ from controlplane.reconcilers.lost_room import lost_room
 from controlplane.reconcilers.named_data import home_for, old_while_apart
 from controlplane.reconcilers.replica_tasks import Place, creation, merged, next_try_at, stops_first
 from controlplane.reconcilers.returning import has_ended_for_good
-from controlplane.reconcilers.second_node import suspect_node
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.unready_leaders import directed
 from controlplane.state.commands import CreateTasks, StopTasks
@@ -53,7 +52,7 @@ def _restarts(survey: Survey) -> Iterator[CreateTasks]:
         is_at_its_end = has_ended_for_good(survey.state, place, survey.now)
         if is_at_its_end and not gets_another_try(survey, place):
             continue
-        avoid = nodes_to_avoid(survey, place) or suspect_node(survey, place)
+        avoid = nodes_to_avoid(survey, place)
         if survey.now < next_try_at(place) and not lacked_only_a_path(survey, place, avoid):
             continue
         part = old_while_apart(survey, place)

@@ -33,7 +33,6 @@ from controlplane.reconcilers.replica_tasks import (
     stopped,
 )
 from controlplane.reconcilers.replicas import exchanges_replicas
-from controlplane.reconcilers.second_node import suspect_node
 from controlplane.reconcilers.silent_nodes import informed_at
 from controlplane.reconcilers.steps import size, wanted_new
 from controlplane.reconcilers.stuck_sidecars import without_held
@@ -80,9 +79,7 @@ def rollout(survey: Survey) -> Iterator[CreateTasks | StopTasks]:
         Cause.UPDATE,
         ((place, f"update to release {place.service.revision}") for place in chosen),
         names_successor=survey.state.rules >= PROVEN_FIRST_RULES,
-        avoid=lambda place: (nodes_to_avoid if place.replica.lacks else suspect_node)(
-            survey, place
-        ),
+        avoid=lambda place: nodes_to_avoid(survey, place) if place.replica.lacks else (),
     )
     yield from directed(survey, updates)
     back = ((one, f"back to release {one.stays_at}") for one in withdrawn if one.stays_at)

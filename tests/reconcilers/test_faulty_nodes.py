@@ -5,13 +5,10 @@ from dataclasses import replace
 import pytest
 
 from controlplane.state.commands import RegisterNode
-from orb.container import Device, Networking, Security
-from orb.ids import AppKey
 from orb.lifecycle import Availability, ReleaseStatus
 from orb.spec import VolumeSpec
-from tests.factories import a_service_spec, a_task_spec, a_volume, joining, some_resources
+from tests.factories import a_service_spec, a_task_spec, a_volume, some_resources
 from tests.reconcilers.settling import failed, runs_well
-from tests.reconcilers.test_database_folders import FILES
 from tests.reconcilers.test_joiners import Real, a_cluster
 from tests.reconcilers.test_shared_folders import STOP_FIRST
 from tests.reconcilers.volume_histories import ANONYMOUS
@@ -112,93 +109,3 @@ def test_so_does_an_anonymous_volume():
 def test_the_volume_of_a_file_server_does_not():
     volume = VolumeSpec(name="x", driver_opts={"type": "nfs", "o": "addr=files", "device": ":/x"})
     assert nodes_of(with_volumes(n2="x"), 1, replace(a_volume("x"), volume=volume)) == ["n1"]
-
-
-def released(behaviour, **fields):
-    """Returns the status of a second release, and the nodes on which its tasks have failed."""
-    old = a_service_spec("web", **fields)
-    cluster, nodes = a_cluster(old), set()
-
-    def recorded(task):
-        if task.revision == 2 and (report := behaviour(task)):
-            nodes.add(task.node)
-            return report
-        return None
-
-    cluster.behaviour = recorded
-    container = replace(old.task.container, image="web:v2")
-    cluster.apply_app(replace(old, task=replace(old.task, container=container)))
-    cluster.run(60, 1_000)
-    return cluster.state.releases[AppKey("default", "shop")][2].status, sorted(nodes)
-
-
-@pytest.mark.parametrize("order", [{}, {"update": STOP_FIRST}])
-@pytest.mark.parametrize("node", ["n1", "n3"])
-def test_a_release_passes_a_node_that_reports_no_fault(node, order):
-    assert released(refusing(node), replicas=3, **order) == (ReleaseStatus.DONE, [node])
-
-
-def test_a_version_that_also_fails_on_a_second_node_is_rolled_back():
-    assert released(failed, replicas=3) == (ReleaseStatus.FAILED, ["n1", "n2"])
-
-
-@pytest.mark.parametrize(
-    "fields",
-    [
-        {"replicas": 1, "update": STOP_FIRST},
-        {"replicas": 2, "mounts": (a_volume("x"),)},
-        {"replicas": 2, "mounts": (FILES,), "update": STOP_FIRST},
-        {"replicas": 3, "task": a_task_spec(needs=some_resources(cpus=40)), "update": STOP_FIRST},
-    ],
-    ids=["down", "volume", "folder", "no room"],
-)
-def test_no_second_node_is_tried_at_the_cost_of_time_or_data(fields):
-    assert released(failed, **fields) == (ReleaseStatus.FAILED, ["n1"])
-
-
-def changed(spec, **fields):
-    return replace(spec, task=replace(spec.task, container=replace(spec.task.container, **fields)))
-
-
-WEB = a_service_spec("web", replicas=2, update=STOP_FIRST)
-SIDE = changed(joining("side", "web", replicas=2), mounts=(FILES,))
-
-
-def nodes_tried(cluster, web, *others):
-    """The nodes on which a bad version of web/1 starts."""
-    nodes = set()
-
-    def crashing(task):
-        if task.revision == 2 and task.replica.name == "web/1":
-            nodes.add(task.node)
-        return failed(task) if task.revision == 2 else None
-
-    cluster.behaviour = crashing
-    cluster.apply_app(changed(web, image="web:v2"), *others)
-    cluster.run(20, 1_000)
-    return sorted(nodes)
-
-
-@pytest.mark.parametrize("sidecars", [[SIDE], []], ids=["kept", "removed"])
-def test_a_bad_release_leaves_a_single_sidecar_with_its_folder(sidecars):
-    cluster = a_cluster(WEB, SIDE)
-    assert (nodes_tried(cluster, WEB, *sidecars), cluster.where("side/1")) == (["n1"], ["n1"])
-
-
-@pytest.mark.parametrize(
-    "fields",
-    [
-        {"networking": Networking(mode="host")},
-        {"security": Security(devices=(Device(source="/dev/ttyUSB0"),))},
-    ],
-)
-def test_a_replica_stays_with_the_network_and_devices_of_its_node(fields):
-    web = changed(WEB, **fields)
-    assert nodes_tried(a_cluster(web), web) == ["n1"]
-
-
-def test_a_task_that_is_stopping_does_not_count_as_serving():
-    web = replace(WEB, update=replace(STOP_FIRST, parallelism=2))
-    cluster = a_cluster(web)
-    cluster.deaf.append("n2")
-    assert nodes_tried(cluster, web) == ["n1"]
