@@ -295,6 +295,8 @@ VOLUMES: Final = (
     "and may lack the label. For anonymous ones, use `docker volume ls --filter name=shop-db.`",
     "with app and service. If a volume has no such folder, `docker volume inspect` shows its",
     "`Mountpoint`. Replicas on several nodes have a volume on each.",
+    "`docker volume rm` deletes no such folder, and the next `apply` returns to its data.",
+    "`docker system df` does not count these folders.",
     "",
     "Each environment has its own volumes. An app that you move to another one starts empty, and",
     "`plan` says where its former data is. Save the database before, for example with `pg_dump`.",
