@@ -266,11 +266,13 @@ def takes_no_writes(mount: MountEntry) -> bool:
     return "emergency_ro" in options or ("ro" in options and not is_immutable)
 
 
-def lacks_room(folder: Path) -> bool:
-    """File systems without a limit report no size."""
+def lacks_room(folder: Path, enough_share: float | None = None) -> bool:
+    """With *enough_share* of its size free, a small disk has room too. File systems without a
+    limit report no size."""
     try:
         space = shutil.disk_usage(folder)
-        return (space.total > 0 and space.free < FREE_BYTES_MIN) or _lacks_inodes(folder)
+        needed = min(FREE_BYTES_MIN, space.total * enough_share) if enough_share else FREE_BYTES_MIN
+        return (space.total > 0 and space.free < needed) or _lacks_inodes(folder)
     except OSError:  # the engine is on another machine
         return False
 

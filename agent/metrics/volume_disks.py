@@ -5,10 +5,14 @@ Such a disk does not make the whole node count as full: tasks without data there
 
 from collections.abc import Iterable, Sequence
 from pathlib import Path
+from typing import Final
 
 from agent.facts import lacks_room, takes_no_writes
 from agent.metrics.node import local_mounts
 from orb.volumes import VOLUMES_FOLDER
+
+ENOUGH_SHARE: Final = 0.1
+"""A disk with this share free is not full: one for a few keys may have only some megabytes."""
 
 
 def volume_folders(root: str, sources: Iterable[str]) -> list[str]:
@@ -32,6 +36,6 @@ def disk_trouble(folders: Sequence[str], others: Iterable[str], proc: Path = Pat
         disk = f"the disk of volumes at {mount.point.encode(errors='replace').decode()}"
         if takes_no_writes(mount):
             return f"{disk} is read-only; `dmesg` may say why: repair it, and mount it writable"
-        if lacks_room(Path(mount.point)):
+        if lacks_room(Path(mount.point), ENOUGH_SHARE):
             return f"{disk} is full; free some space, or inodes (`df -i`)"
     return ""

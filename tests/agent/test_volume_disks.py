@@ -9,6 +9,7 @@ import pytest
 from agent.metrics.gauge import KernelGauge
 from agent.metrics.node import NodeReader
 from agent.metrics.tasks import TaskReader
+from agent.metrics.volume_disks import disk_trouble
 from orb.clock import SystemClock
 
 ALL, ONE = "/engine/orb-volumes", "/engine/orb-volumes/db"
@@ -44,3 +45,17 @@ async def test_the_disk_of_an_ended_task_is_watched(
 
     assert [disk.path for disk in report.node.disks] == ["/", *disks]
     assert gauge.trouble == (fault and f"the disk of volumes at {disks[0]} {fault}")
+
+
+@pytest.mark.parametrize(
+    ("size_mib", "free_mib", "fault"), [(14, 13, ""), (14, 1, FULL), (999, 16, ""), (999, 15, FULL)]
+)
+def test_a_small_disk_is_not_always_full(
+    monkeypatch: pytest.MonkeyPatch, size_mib: int, free_mib: int, fault: str
+) -> None:
+    table = f"2 1 8:2 / {ONE} rw - ext4 /dev/b rw"
+    space = os.statvfs_result((1, 1024**2, size_mib, free_mib, free_mib, 0, 0, 0, 0, 255))
+    monkeypatch.setattr("agent.metrics.node.mount_table", lambda _: table)
+    monkeypatch.setattr(os, "statvfs", lambda _: space)
+
+    assert disk_trouble([ALL, ONE], []) == (fault and f"the disk of volumes at {ONE} {fault}")
