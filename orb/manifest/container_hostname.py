@@ -14,6 +14,8 @@ from orb.spec import AppSpec, ServiceSpec
 _WORD: Final = re.compile(r"[\w.-]+")
 _RESOLVES_ONCE: Final = re.compile("nginx|openresty|haproxy")
 """Programs that by default look up a name only when they start."""
+_OR_ALIAS: Final = "Or replace `hostname` with a network alias"
+_REMOVE: Final = "Remove `hostname`"
 
 
 def read_hostname(entries: Mapping[str, Entry], context: Context) -> str:
@@ -37,15 +39,16 @@ def warn_of_called_host_names(app: AppSpec, context: Context) -> None:
         for word in _mentioned(caller):
             callers.setdefault(word.lower(), set()).add(caller.name)
     for service in named:
-        name = service.task.container.hostname
-        safe = {service.name, *callers.get(f"{service.name}.{app.name}".lower(), ())}
+        name, full = service.task.container.hostname, _other_name(service, app)
+        safe = {service.name, *callers.get(full.lower(), ())}
         if not safe.issuperset(callers.get(name.lower(), ())):
+            advice = f"Call `{full}` instead. {_OR_ALIAS}" if full else _REMOVE
             context.problems.warn(
                 context.place(("services", service.name, "hostname")),
                 f"calls to {excerpt(name)} can fail during a release: on its own node, a "
                 "`hostname` also leads to containers that are not ready",
-                f"Call `{service.name}.{app.name}` instead. Or replace `hostname` with "
-                f"{_instead(service)}, unless the program keeps data under its host name.",
+                f"{advice}, unless the program keeps data under its host name."
+                f"{_port_advice(service)}",
             )
 
 
@@ -61,23 +64,30 @@ def _warn_of_kept_addresses(app: AppSpec, context: Context) -> set[str]:
     }
     warned = set()
     for service in filter(_is_named, app.services):
-        name, full = service.task.container.hostname, f"{service.name}.{app.name}"
+        name, full = service.task.container.hostname, _other_name(service, app)
         proxy = proxies.get(name.lower()) or proxies.get(service.name.lower())
         if proxy and full.lower() not in proxies and not database_mounts(service.task):
             warned.add(service.name)
+            advice = f"Let it call `{full}`. {_OR_ALIAS}" if full else _REMOVE
             context.problems.warn(
                 context.place(("services", service.name, "hostname")),
                 f"if {proxy} calls {excerpt(name)}, it can keep the address of one container, and "
                 f"fail from the next release of {service.name} until you restart {proxy}",
-                f"Let it call `{full}`. Or replace `hostname` with {_instead(service)} and then "
-                f"restart {proxy}, unless {service.name} keeps data under its host name.",
+                f"{advice} and then restart {proxy}, unless {service.name} keeps data under its "
+                f"host name.{_port_advice(service)}",
             )
     return warned
 
 
-def _instead(service: ServiceSpec) -> str:
-    """The engine also answers for the aliases of a service without a known port."""
-    return "a network alias" if service.task.ports else "a network alias plus its port in `expose`"
+def _other_name(service: ServiceSpec, app: AppSpec) -> str:
+    """`web.shop`; empty if that is the host name."""
+    full = f"{service.name}.{app.name}"
+    return "" if full.lower() == service.task.container.hostname.lower() else full
+
+
+def _port_advice(service: ServiceSpec) -> str:
+    """Without a port, a task can be ready too early, and other names can lead to it too."""
+    return "" if service.task.ports else " Also name its port in `expose`, unless its image does."
 
 
 def _is_named(service: ServiceSpec) -> bool:

@@ -67,3 +67,19 @@ def test_an_alias_only_helps_with_a_port(tmp_path, image, port):
     api, web = f"image: i, hostname: api, {port}", f"image: {image}, depends_on: [api]"
     found = loaded(tmp_path, f"name: shop\nservices: {{api: {{{api}}}, web: {{{web}}}}}")
     assert ["its port in `expose`" in one.remedy for one in found.warnings] == [not port]
+
+
+@pytest.mark.parametrize(
+    ("web", "then"),
+    [
+        ("image: nginx, depends_on: [api]", " and then restart web, unless api"),
+        ("image: nginx, command: [api.shop]", " and then restart web, unless api"),
+        ("image: i, command: [api.shop]", ", unless the program"),
+    ],
+)
+def test_the_host_name_itself_is_no_way_out(tmp_path, web, then):
+    api = "image: i, hostname: API.shop, expose: [80]"
+    found = loaded(tmp_path, f"name: shop\nservices: {{api: {{{api}}}, web: {{{web}}}}}")
+    assert [one.remedy for one in found.warnings] == [
+        f"Remove `hostname`{then} keeps data under its host name."
+    ]
