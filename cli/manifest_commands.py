@@ -215,13 +215,16 @@ def _import(source: Path, path: Path, loaded: "Loaded") -> None:
 
 def _note_unread(source: Path, path: Path) -> None:
     """Name the files that `apply` would not read. Compose still needs its own."""
-    from orb.manifest.files import NAMES, compose_overrides
+    from orb.manifest.files import NAMES, compose_overrides, is_folder
+    from orb.manifest.listed_files import real_files
     from orb.manifest.load import listed_manifests
 
     if listed := listed_manifests(os.environ):
-        if os.path.realpath(path) not in map(os.path.realpath, listed):
+        if os.path.realpath(path) not in real_files(listed):
             note(f"COMPOSE_FILE lists other files: {path} is ignored until you name it there.")
-        return
+            return
+        if len(listed) > 1 or not is_folder(listed[0]):  # only a single folder brings its override
+            return
     for other in compose_overrides(source)[:1] if source.name in NAMES else ():
         if path.name not in NAMES:
             note(f"{other} is an override of {source}: name it with -f after {path}.")

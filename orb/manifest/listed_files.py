@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from orb.manifest.diagnostics import Place, Problems
-from orb.manifest.files import overrides
+from orb.manifest.files import manifest_in, overrides
 
 
 def listed_in(variables: Mapping[str, str]) -> tuple[Path, ...]:
@@ -14,14 +14,25 @@ def listed_in(variables: Mapping[str, str]) -> tuple[Path, ...]:
     return tuple(Path(path) for path in variables.get("COMPOSE_FILE", "").split(separator) if path)
 
 
+def real_files(listed: Sequence[Path]) -> set[str]:
+    """The real paths of the files, for comparison. A folder stands for the manifest in it."""
+    names = (str(manifest_in(path) or path) for path in listed)
+    return {name if "\0" in name else os.path.realpath(name) for name in names}
+
+
+def _with_overrides(listed: Sequence[Path], environment: str) -> Sequence[Path]:
+    first = manifest_in(listed[0]) or listed[0]
+    was_found = len(listed) == 1 and first != listed[0]
+    return [*listed, *overrides(first, environment, found=was_found)] if first.name else listed
+
+
 def why_partial(
     found: Sequence[Path], variables: Mapping[str, str], environment: str, problems: Problems
 ) -> str:
     """Why the app may have services of other files; empty if nothing says so. Warns if files were
     *found* above the current folder, and `.env` there lists others: Compose ignores that list."""
     listed = [found[0].parent / name for name in listed_in(variables)] if found else []
-    meant = [*listed, *overrides(listed[0], environment, found=False)] if listed else found
-    if set(map(os.path.realpath, meant)) != set(map(os.path.realpath, found)):
+    if listed and real_files(_with_overrides(listed, environment)) != real_files(found):
         message = "COMPOSE_FILE in `.env` lists other files; it is ignored here, as in Compose"
         problems.warn(Place(str(found[0])), message, f"Run the command in {found[0].parent}.")
         return "COMPOSE_FILE lists other files"

@@ -315,6 +315,10 @@ def test_only_a_regular_file_is_replaced(folder: Path) -> None:
         ("", "compose.yaml", []),
         ("COMPOSE_FILE=compose.yml", "orb.yaml", ["orb.yaml is ignored until you name it there."]),
         ("COMPOSE_FILE=./orb.yaml", "orb.yaml", []),
+        ("COMPOSE_FILE=.", "orb.yaml", ["copy it to orb.override.yaml, or it is ignored."]),
+        ("COMPOSE_FILE=.:compose.override.yml", "orb.yaml", []),
+        ("COMPOSE_FILE=.", "mine.yaml", ["mine.yaml is ignored until you name it there."]),
+        ("COMPOSE_FILE=a\0b", "orb.yaml", ["orb.yaml is ignored until you name it there."]),
     ],
 )
 def test_an_import_names_the_files_that_would_be_ignored(

@@ -182,3 +182,14 @@ def test_an_override_that_an_import_has_left_behind_is_warned_of(tmp_path: Path)
     assert warnings(tmp_path, "prod") == warnings(tmp_path / "orb.yaml") == []
     (tmp_path / "orb.override.yaml").touch()
     assert warnings(tmp_path) == []
+
+
+@pytest.mark.parametrize(("listed", "is_partial"), [(".", False), ("a\0b", True), ("/", True)])
+def test_an_unusual_list_of_files_above_the_folder(tmp_path, monkeypatch, listed, is_partial):
+    for name in ("compose.yaml", "compose.override.yaml"):
+        (tmp_path / name).write_text("services: {web: {image: i}}")
+    (tmp_path / ".env").write_text(f"COMPOSE_FILE={listed}")
+    (tmp_path / "below").mkdir()
+    monkeypatch.chdir(tmp_path / "below")
+    found = [load([], environment={}, target_environment=one) for one in ("default", "prod")]
+    assert [bool(one.why_partial) for one in found] == [is_partial] * 2
