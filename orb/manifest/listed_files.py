@@ -14,10 +14,19 @@ def listed_in(variables: Mapping[str, str]) -> tuple[Path, ...]:
     return tuple(Path(path) for path in variables.get("COMPOSE_FILE", "").split(separator) if path)
 
 
-def real_files(listed: Sequence[Path]) -> set[str]:
+def real_files(listed: Sequence[Path]) -> list[str]:
     """The real paths of the files, for comparison. A folder stands for the manifest in it."""
-    names = (str(manifest_in(path) or path) for path in listed)
-    return {name if "\0" in name else os.path.realpath(name) for name in names}
+    return list(dict.fromkeys(_real(manifest_in(path) or path) for path in listed))
+
+
+def _real(path: Path) -> str:
+    return str(path) if "\0" in str(path) else os.path.realpath(path)
+
+
+def _project(files: Sequence[Path]) -> tuple[str, list[str]]:
+    """The folder and the files in order. Includes and `.env` are read beside a link, not beside
+    its target."""
+    return _real((manifest_in(files[0]) or files[0]).parent), real_files(files)
 
 
 def _with_overrides(listed: Sequence[Path], environment: str) -> Sequence[Path]:
@@ -32,7 +41,7 @@ def why_partial(
     """Why the app may have services of other files; empty if nothing says so. Warns if files were
     *found* above the current folder, and `.env` there lists others: Compose ignores that list."""
     listed = [found[0].parent / name for name in listed_in(variables)] if found else []
-    if listed and real_files(_with_overrides(listed, environment)) != real_files(found):
+    if listed and _project(_with_overrides(listed, environment)) != _project(found):
         message = "COMPOSE_FILE in `.env` lists other files; it is ignored here, as in Compose"
         problems.warn(Place(str(found[0])), message, f"Run the command in {found[0].parent}.")
         return "COMPOSE_FILE lists other files"

@@ -193,3 +193,16 @@ def test_an_unusual_list_of_files_above_the_folder(tmp_path, monkeypatch, listed
     monkeypatch.chdir(tmp_path / "below")
     found = [load([], environment={}, target_environment=one) for one in ("default", "prod")]
     assert [bool(one.why_partial) for one in found] == [is_partial] * 2
+
+
+@pytest.mark.parametrize("listed", ["live", "live/compose.yaml", "compose.override.yaml:."])
+def test_the_same_files_in_another_folder_or_order_count_as_others(tmp_path, monkeypatch, listed):
+    (tmp_path / "compose.yaml").write_text("services: {web: {image: i}}")
+    if "override" in listed:
+        (tmp_path / "compose.override.yaml").write_text("services: {web: {image: j}}")
+    (tmp_path / ".env").write_text(f"COMPOSE_FILE={listed}")
+    for name in ("below", "live"):
+        (tmp_path / name).mkdir()
+    (tmp_path / "live/compose.yaml").symlink_to("../compose.yaml")
+    monkeypatch.chdir(tmp_path / "below")
+    assert load([], environment={}).why_partial == "COMPOSE_FILE lists other files"
