@@ -35,6 +35,10 @@ class VirtualLoop(asyncio.SelectorEventLoop):
     def time(self) -> float:
         return self._jump.seconds
 
+    def stand_still(self, seconds: float) -> None:
+        """Let time pass in which nothing runs, as in a paused process."""
+        self._jump.seconds += seconds
+
 
 class LoopClock:
     """The clock that follows the running loop's time."""

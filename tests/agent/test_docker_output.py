@@ -6,6 +6,7 @@ from typing import Any, cast
 
 import pytest
 
+from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.streams import AHEAD_BYTES_MAX, Relayed
 from tests.virtual_time import run
 
@@ -91,3 +92,51 @@ def test_a_command_that_comes_after_the_end_of_its_container_says_so(text: bytes
 
     said = b"error: the command could not be started: the container has just ended\r\n"
     assert run(story()) == [("stdout", text) if pid else ("stderr", said)]
+
+
+class Stalling(Engine):
+    """The agent stands still with *after* pieces to come. Each takes the command *pause* seconds;
+    without a pause it has ended."""
+
+    def __init__(self, seconds, after, pause, code):
+        super().__init__(answers_meanwhile=True)
+        self.seconds, self.after, self.pause, self.code = seconds, after, pause, code
+        self.left = after + 50
+
+    async def readexactly(self, size):
+        if not self.rest:
+            if self.left == self.after:
+                asyncio.get_running_loop().stand_still(self.seconds)
+            await asyncio.sleep(self.pause)
+        self.drops_at = None
+        return await super().readexactly(size)
+
+    def exec_inspect(self, _):
+        return {"Running": bool(self.pause and self.left), "ExitCode": self.code, "Pid": 7}
+
+
+@pytest.mark.parametrize(
+    ("seconds", "after", "pause", "code", "result"),
+    [
+        (3, 40, 0, 0, "it has exited with 0, but the end of its output may be missing"),
+        (3, 40, 0, 5, 5),
+        (1, 40, 0, 0, 0),
+        (3, 30, 0, 0, 0),
+        (3, 300, 0, 0, 0),
+        (3, 40, 0.1, 0, 0),
+        (0, 40, 3, 0, 0),
+    ],
+    ids=["cut", "failed", "short stall", "buffer not full", "far from the end", "runs on", "quiet"],
+)
+def test_output_that_may_be_cut_is_no_success(seconds, after, pause, code, result):
+    engine = Stalling(seconds, after, pause, code)
+
+    async def story():
+        command = Relayed(engine, "e", (engine, None), tty=False)
+        assert len([piece async for piece in command.output()]) == after + 50
+        try:
+            return await command.wait()
+        except RuntimeFailure as failure:
+            return str(failure).partition(" because")[0]
+
+    assert run(story()) == result

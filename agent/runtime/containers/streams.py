@@ -14,6 +14,7 @@ import docker.errors
 
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers import cut_input, shells
+from agent.runtime.containers.cut_output import REST_BYTES_MAX, Stalls
 from agent.runtime.containers.engine import Engine, closing, frames
 from orb.concurrency import run_until_first_ends
 from orb.container import Hook
@@ -26,8 +27,6 @@ BUSY_POLLS_MAX: Final = 40
 """How often we look if the engine may be busy: with growing pauses, for half a minute."""
 AHEAD_BYTES_MAX: Final = 64 * 1024
 """Output that waits for a slow user; at this limit reading pauses."""
-REST_BYTES_MAX: Final = 8 * 1024 * 1024
-"""The same once the command has ended. The engine holds about 1.5 MB then."""
 END_POLL_SECONDS: Final = 0.25
 NOTICE_SECONDS_MAX: Final = 15.0
 """How long the engine may take to notice an end by itself."""
@@ -54,6 +53,7 @@ class Command:
         self._tty = tty
         self._known: dict[str, object] = {}
         """The engine's last answer about it."""
+        self._began: float | None = None
 
     @classmethod
     async def start(
@@ -83,8 +83,11 @@ class Command:
         except docker.errors.NotFound as error:
             raise RuntimeFailure("the container is gone") from error
         path = f"/exec/{made['Id']}/start"
+        began = asyncio.get_running_loop().time()
         streams = await engine.open("POST", path, {}, {"Detach": False, "Tty": tty})
-        return cls(engine, made["Id"], streams, tty=tty)
+        started = cls(engine, made["Id"], streams, tty=tty)
+        started._began = began
+        return started
 
     async def write(self, data: bytes) -> None:
         """Send input; empty bytes close the input."""
@@ -193,6 +196,17 @@ class Relayed(Command):
     _guarding: "asyncio.Future[None] | None" = None
     """Begins with the first input, unless that comes from a terminal."""
     _switch: cut_input.DeadMansSwitch | None = None
+    _stalls: Stalls | None = None
+
+    async def wait(self) -> int:
+        """The exit code. Raises RuntimeFailure, also in place of 0 if output may be missing."""
+        code = await super().wait()
+        if not code and self._stalls is not None and self._stalls.may_have_cut():
+            raise RuntimeFailure(
+                "it has exited with 0, but the end of its output may be missing because the agent "
+                "stood still or was overloaded; run it again if you need all output"
+            )
+        return code
 
     async def write(self, data: bytes) -> None:
         """Send input; empty bytes close the input."""
@@ -217,9 +231,12 @@ class Relayed(Command):
 
     async def output(self) -> AsyncIterator[tuple[str, bytes]]:
         """Yield (stream, bytes) until it ends; the stream is `stdout` or `stderr`."""
-        ahead = _ReadAhead()
+        self._stalls = Stalls(self._began)
+        ahead = _ReadAhead(self._stalls)
         self._reading = asyncio.ensure_future(
-            run_until_first_ends(ahead.fill(super().output()), ahead.watch(self))
+            run_until_first_ends(
+                ahead.fill(super().output()), ahead.watch(self), self._stalls.watch()
+            )
         )
         piece = await ahead.take()
         if piece is not None and _TOO_LATE.fullmatch(piece[1]) and await self._has_no_process():
@@ -263,7 +280,8 @@ class Relayed(Command):
 class _ReadAhead:
     """The output of a command that was read and not taken yet."""
 
-    def __init__(self) -> None:
+    def __init__(self, stalls: Stalls) -> None:
+        self._stalls = stalls
         self._pieces: asyncio.Queue[tuple[str, bytes] | None] = asyncio.Queue()
         self._bytes, self._bytes_max = 0, AHEAD_BYTES_MAX
         self._changed = asyncio.Event()
@@ -279,6 +297,7 @@ class _ReadAhead:
         """Read all output, as far ahead as is allowed."""
         try:
             async for piece in output:
+                self._stalls.count(len(piece[1]))
                 self._pieces.put_nowait(piece)
                 self._bytes += len(piece[1])
                 while self._bytes >= self._bytes_max:
@@ -293,12 +312,15 @@ class _ReadAhead:
         loop = asyncio.get_running_loop()
         while True:
             await asyncio.sleep(END_POLL_SECONDS)
-            if self._bytes:
+            asked = self._stalls.count(0)
+            if self._bytes or self._stalls.any_left():
                 late = loop.call_later(END_POLL_SECONDS, self._allow, REST_BYTES_MAX)
                 runs = False
                 with contextlib.suppress(RuntimeFailure):
                     runs = await command.is_running()
                 late.cancel()
+                if runs:
+                    self._stalls.ran_at(asked)
                 self._allow(AHEAD_BYTES_MAX if runs else REST_BYTES_MAX)
 
     def _allow(self, bytes_max: int) -> None:
