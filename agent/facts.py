@@ -272,15 +272,16 @@ def lacks_room(folder: Path, enough_share: float | None = None) -> bool:
     try:
         space = shutil.disk_usage(folder)
         needed = min(FREE_BYTES_MIN, space.total * enough_share) if enough_share else FREE_BYTES_MIN
-        return (space.total > 0 and space.free < needed) or _lacks_inodes(folder)
+        return (space.total > 0 and space.free < needed) or _lacks_inodes(folder, enough_share)
     except OSError:  # the engine is on another machine
         return False
 
 
-def _lacks_inodes(folder: Path) -> bool:
+def _lacks_inodes(folder: Path, enough_share: float | None) -> bool:
     """File systems without a limit report no inodes, or -1 free ones. Raises OSError."""
     disk = os.statvfs(folder)
-    return disk.f_files > 0 and 0 <= disk.f_favail < FREE_INODES_MIN
+    needed = min(FREE_INODES_MIN, disk.f_files * enough_share) if enough_share else FREE_INODES_MIN
+    return disk.f_files > 0 and 0 <= disk.f_favail < needed
 
 
 def _devices(directory: Path) -> Mapping[str, int]:

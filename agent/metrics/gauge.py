@@ -5,10 +5,12 @@ The newest report is kept until a server has it.
 
 import asyncio
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from pathlib import Path
 from random import Random
 from typing import Final, Protocol
 
+from agent.facts import ROOT_EVERY_READS
 from agent.metrics.node import NodeReader
 from agent.metrics.tasks import TaskReader
 from agent.metrics.volume_disks import disk_trouble, volume_folders
@@ -65,6 +67,7 @@ class KernelGauge:
         self._images = images
         self._clock = clock
         self._folders: tuple[str, ...] = ()
+        self._reads = 0
         self._blind = 0
         self.trouble = ""
         """What was wrong with a separate disk of volumes at the last reading."""
@@ -89,12 +92,12 @@ class KernelGauge:
         )
 
     async def _engine_folders(self) -> tuple[str, ...]:
-        """The data folders of the engine; the engine is asked until it has answered once."""
-        if not self._folders and self._images is not None:
-            try:
+        """The data folders of the engine; the last known ones while it does not answer."""
+        self._reads += 1
+        is_due = not self._folders or self._reads % ROOT_EVERY_READS == 0
+        if is_due and self._images is not None:
+            with suppress(RuntimeFailure):
                 self._folders = await self._images.folders()
-            except RuntimeFailure:
-                return ()
         return self._folders
 
     def _note(self, running: int, measured: int) -> None:

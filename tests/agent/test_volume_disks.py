@@ -2,14 +2,16 @@
 
 import os
 from pathlib import Path
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from agent.facts import ROOT_EVERY_READS
 from agent.metrics.gauge import KernelGauge
 from agent.metrics.node import NodeReader
 from agent.metrics.tasks import TaskReader
 from agent.metrics.volume_disks import disk_trouble
+from agent.runtime.base import RuntimeFailure
 from orb.clock import SystemClock
 
 ALL, ONE = "/engine/orb-volumes", "/engine/orb-volumes/db"
@@ -59,3 +61,28 @@ def test_a_small_disk_is_not_always_full(
     monkeypatch.setattr(os, "statvfs", lambda _: space)
 
     assert disk_trouble([ALL, ONE], []) == (fault and f"the disk of volumes at {ONE} {fault}")
+
+
+@pytest.mark.parametrize(
+    ("inodes", "free", "fault"),
+    [(128, 117, ""), (128, 3, FULL), (9999, 200, ""), (9999, 199, FULL)],
+)
+def test_a_disk_with_few_inodes_is_not_always_full(monkeypatch, inodes, free, fault):
+    table = f"2 1 8:2 / {ONE} rw - ext4 /dev/b rw"
+    space = os.statvfs_result((1, 1, GIB, GIB, GIB, inodes, free, free, 0, 255))
+    monkeypatch.setattr("agent.metrics.node.mount_table", lambda _: table)
+    monkeypatch.setattr(os, "statvfs", lambda _: space)
+
+    assert disk_trouble([ALL, ONE], []) == (fault and f"the disk of volumes at {ONE} {fault}")
+
+
+async def test_the_gauge_follows_an_engine_that_moves():
+    answers = [("/old", "/old"), RuntimeFailure("it restarts"), ("/new", "/new")]
+    clock, images, node = SystemClock(), AsyncMock(folders=AsyncMock(side_effect=answers)), Mock()
+    gauge = KernelGauge(TaskReader(clock), node, Path("/agent"), images, clock)
+
+    for _ in range(2 * ROOT_EVERY_READS):
+        await gauge.read([])
+
+    measured = [call.args[0][1] for call in node.read.call_args_list]
+    assert measured == ["/old"] * (2 * ROOT_EVERY_READS - 1) + ["/new"]
