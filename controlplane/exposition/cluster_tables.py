@@ -51,6 +51,7 @@ def cluster_tables(look: Look, totals: Mapping[SpecKey, Total]) -> Iterator[Tabl
     )
     yield Table(["node"], _NODE, _nodes(look))
     yield Table(["node"], _PROXY, _proxies(look))
+    yield Table(["node"], _PROBLEM, _problems(look))
     yield Table(SERVICE, _SERVICE, _services(look))
     yield Table(SERVICE, _LAG, _lags(look))
     yield Table(["environment", "app"], _APP, _apps(look))
@@ -104,6 +105,20 @@ def _of_node(look: Look, node: Node) -> list[Value]:
         reserved.memory_bytes,
         len(look.state.tasks_on_node.get(node.name, ())),
     ]
+
+
+_PROBLEM: Final = (
+    Family(
+        "orb_node_problem", "1: its agent reports a problem, such as a read-only disk of volumes."
+    ),
+)
+
+
+def _problems(look: Look) -> Iterator[Row]:
+    """An engine that does not answer has a metric of its own."""
+    for name, node in list(look.state.nodes.items()):
+        usage = look.usage.get(name)
+        yield [name], [int(bool(usage and usage.trouble) and not node.facts.trouble)]
 
 
 _PROXY: Final = (

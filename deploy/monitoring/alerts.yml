@@ -72,6 +72,15 @@ groups:
           summary: The proxy of the node {{ $labels.node }} has a problem
           description: Ports or host names of services may not answer there. `orbctl status` names the cause.
 
+      - alert: OrbNodeProblem
+        expr: max by (node) (orb_node_problem) > 0 and max by (node) (orb_node_up) == 1
+        for: 10m
+        keep_firing_for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: The node {{ $labels.node }} reports a problem
+          description: A disk of volumes may be read-only, for example. `orbctl status` names the cause.
+
       - alert: OrbDecisionsFailing
         expr: max(orb_failing_decisions) > 0
         for: 5m

@@ -276,3 +276,21 @@ tests:
         exp_alerts: *n1_is_full
       - alertname: OrbNodeDiskFull
         eval_time: 15m
+
+  - name: a lasting problem of a node that is up
+    interval: 1m
+    input_series:
+      - { series: 'orb_node_up{node="n1"}', values: "1x15" }
+      - { series: 'orb_node_up{node="n2"}', values: "0x15" }
+      - { series: 'orb_node_up{node="n3"}', values: "1x15" }
+      - { series: 'orb_node_problem{node="n1"}', values: "1x15" }
+      - { series: 'orb_node_problem{node="n2"}', values: "1x15" }
+      - { series: 'orb_node_problem{node="n3"}', values: "1x5 0x9" }
+    alert_rule_test:
+      - alertname: OrbNodeProblem
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: warning, node: n1 }
+            exp_annotations:
+              summary: The node n1 reports a problem
+              description: A disk of volumes may be read-only, for example. `orbctl status` names the cause.

@@ -12,13 +12,14 @@ from orb.ids import NodeName, ServiceKey
 from orb.lifecycle import Availability, ReleaseStatus
 from orb.routes import Trouble
 from orb.spec import Mode, Port
+from orb.work import Usage
 from tests.api.looks import a_look
 from tests.factories import a_node, a_service_key, a_service_spec, a_state_with, a_task_spec
 from tests.reconcilers.settling import Toy
 
 
-def values(state: State, name: str, proxies: Proxies | None = None) -> list[object]:
-    look = replace(a_look(state), proxies=proxies or Proxies())
+def values(state: State, name: str, proxies: Proxies | None = None, **seen) -> list[object]:
+    look = replace(a_look(state), proxies=proxies or Proxies(), **seen)
     return [
         row[1][number]
         for table in cluster_tables(look, {})
@@ -115,3 +116,11 @@ def test_a_cluster_that_has_lost_its_data_reports_the_nodes_that_refuse_it() -> 
         one for one in cluster_tables(look, {}) if one.families[0].name == "orb_foreign_nodes"
     )
     assert [list(row[1]) for row in table.rows if row is not None] == [[2]]
+
+
+def test_a_problem_of_a_machine_is_reported_unless_it_is_that_of_a_silent_engine():
+    silent = a_node("n4")
+    silent = replace(silent, facts=replace(silent.facts, trouble="no answer"))
+    state = a_state_with(a_node("n1"), a_node("n2"), a_node("n3"), silent)
+    usage = {"n2": Usage(), "n3": Usage(trouble="read-only"), "n4": Usage(trouble="no answer")}
+    assert values(state, "orb_node_problem", usage=usage) == [0, 0, 1, 0]
