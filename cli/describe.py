@@ -304,6 +304,8 @@ def mesh_lines(view: MeshView | None) -> Iterator[str]:
         return
     mtu = f", MTU {view.mtu}" if view.mtu else ""
     yield f"{view.way}{mtu}" if not view.trouble else f"{view.way}{mtu}: {plain(view.trouble)}"
+    if view.lacks_conntrack:
+        yield "`conntrack` is missing, so all calls to services pass the proxy: install the package"
     for peer in view.peers[:PEERS_SHOWN_MAX]:
         yield f"{peer.name}  {', '.join(_peer_facts(peer, view.way))}".rstrip()
     if len(view.peers) > PEERS_SHOWN_MAX:

@@ -42,6 +42,7 @@ class MeshView:
     mtu: int = 0
     trouble: str = ""
     peers: tuple[MeshPeerView, ...] = ()
+    lacks_conntrack: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -39,6 +39,8 @@ class KernelWays:
         """The address range of services."""
         self.is_planned = False
         """By the last plan, also that of an earlier agent, it leads connections to tasks."""
+        self.lacks_conntrack = False
+        """The program was missing at the last plan."""
         self.is_unused = False
         """The last plan has failed, and the firewall has no rules of an earlier one."""
 
@@ -55,7 +57,8 @@ class KernelWays:
     ) -> Leading:
         """The input of the next plan. *direct* are the blocks of other nodes that answer, *running*
         the containers of each service. Without *routes* the kernel balances nothing."""
-        self.is_planned = routes is not None and self._commands.has(PROGRAM)
+        self.lacks_conntrack = not self._commands.has(PROGRAM)
+        self.is_planned = routes is not None and not self.lacks_conntrack
         if routes is None or not self.is_planned:
             return Leading()
         now, self._services = self._clock.monotonic(), routes.network

@@ -393,5 +393,6 @@ class NodeMeshing:
                 key="" if state.is_by_other else self._key,
                 version=self._version,
                 trouble=self._trouble,
+                lacks_conntrack=self._parts.kernel.lacks_conntrack,
             ),
         )

@@ -29,7 +29,13 @@ def mesh_of(look: Look, node: Node, peers_max: int | None = None) -> MeshView | 
         )
         for peer in part.peers[:peers_max]
     )
-    return MeshView(way=effective_way(way), mtu=part.mtu, trouble=part.trouble, peers=tuple(peers))
+    return MeshView(
+        way=effective_way(way),
+        mtu=part.mtu,
+        trouble=part.trouble,
+        peers=tuple(peers),
+        lacks_conntrack=part.lacks_conntrack,
+    )
 
 
 def why_without_blocks(state: State, node: Node) -> str:

@@ -178,7 +178,7 @@ class ReachedTasks(_message.Message):
     def __init__(self, tasks: _Optional[_Iterable[int]] = ..., endpoints: _Optional[_Iterable[_Union[TaskEndpoint, _Mapping]]] = ...) -> None: ...
 
 class MeshPart(_message.Message):
-    __slots__ = ("endpoint", "port", "key", "machine", "networks", "version", "mtu", "trouble", "peers", "same", "number")
+    __slots__ = ("endpoint", "port", "key", "machine", "networks", "version", "mtu", "trouble", "peers", "same", "number", "lacks_conntrack")
     ENDPOINT_FIELD_NUMBER: _ClassVar[int]
     PORT_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
@@ -190,6 +190,7 @@ class MeshPart(_message.Message):
     PEERS_FIELD_NUMBER: _ClassVar[int]
     SAME_FIELD_NUMBER: _ClassVar[int]
     NUMBER_FIELD_NUMBER: _ClassVar[int]
+    LACKS_CONNTRACK_FIELD_NUMBER: _ClassVar[int]
     endpoint: str
     port: int
     key: str
@@ -201,7 +202,8 @@ class MeshPart(_message.Message):
     peers: _containers.RepeatedCompositeFieldContainer[MeshPeer]
     same: bool
     number: int
-    def __init__(self, endpoint: _Optional[str] = ..., port: _Optional[int] = ..., key: _Optional[str] = ..., machine: _Optional[str] = ..., networks: _Optional[_Iterable[_Union[MeshNetwork, _Mapping]]] = ..., version: _Optional[int] = ..., mtu: _Optional[int] = ..., trouble: _Optional[str] = ..., peers: _Optional[_Iterable[_Union[MeshPeer, _Mapping]]] = ..., same: _Optional[bool] = ..., number: _Optional[int] = ...) -> None: ...
+    lacks_conntrack: bool
+    def __init__(self, endpoint: _Optional[str] = ..., port: _Optional[int] = ..., key: _Optional[str] = ..., machine: _Optional[str] = ..., networks: _Optional[_Iterable[_Union[MeshNetwork, _Mapping]]] = ..., version: _Optional[int] = ..., mtu: _Optional[int] = ..., trouble: _Optional[str] = ..., peers: _Optional[_Iterable[_Union[MeshPeer, _Mapping]]] = ..., same: _Optional[bool] = ..., number: _Optional[int] = ..., lacks_conntrack: _Optional[bool] = ...) -> None: ...
 
 class MeshNetwork(_message.Message):
     __slots__ = ("name", "subnets", "internal", "containers")

@@ -1486,16 +1486,18 @@ class NodeView(_message.Message):
     def __init__(self, name: _Optional[str] = ..., state: _Optional[str] = ..., state_since: _Optional[int] = ..., availability: _Optional[str] = ..., address: _Optional[str] = ..., zone: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., resources: _Optional[_Union[Amounts, _Mapping]] = ..., reserved: _Optional[_Union[Amounts, _Mapping]] = ..., used: _Optional[_Union[Amounts, _Mapping]] = ..., tasks: _Optional[int] = ..., os: _Optional[str] = ..., arch: _Optional[str] = ..., runtime: _Optional[str] = ..., runtime_version: _Optional[str] = ..., agent_version: _Optional[str] = ..., kernel: _Optional[str] = ..., joined_at: _Optional[int] = ..., heard_at: _Optional[int] = ..., proxy: _Optional[str] = ..., proxy_late: _Optional[bool] = ..., troubles: _Optional[_Iterable[str]] = ..., jobs: _Optional[_Iterable[str]] = ..., jobs_until: _Optional[int] = ..., obstacles: _Optional[_Iterable[str]] = ..., blocks: _Optional[_Iterable[str]] = ..., without_blocks: _Optional[str] = ..., mesh: _Optional[_Union[MeshView, _Mapping]] = ..., tied_tasks: _Optional[int] = ..., last_images: _Optional[_Iterable[str]] = ..., idle_data: _Optional[_Iterable[str]] = ..., databases: _Optional[_Iterable[str]] = ..., moving: _Optional[_Iterable[str]] = ..., kept: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class MeshView(_message.Message):
-    __slots__ = ("way", "mtu", "trouble", "peers")
+    __slots__ = ("way", "mtu", "trouble", "peers", "lacks_conntrack")
     WAY_FIELD_NUMBER: _ClassVar[int]
     MTU_FIELD_NUMBER: _ClassVar[int]
     TROUBLE_FIELD_NUMBER: _ClassVar[int]
     PEERS_FIELD_NUMBER: _ClassVar[int]
+    LACKS_CONNTRACK_FIELD_NUMBER: _ClassVar[int]
     way: str
     mtu: int
     trouble: str
     peers: _containers.RepeatedCompositeFieldContainer[MeshPeerView]
-    def __init__(self, way: _Optional[str] = ..., mtu: _Optional[int] = ..., trouble: _Optional[str] = ..., peers: _Optional[_Iterable[_Union[MeshPeerView, _Mapping]]] = ...) -> None: ...
+    lacks_conntrack: bool
+    def __init__(self, way: _Optional[str] = ..., mtu: _Optional[int] = ..., trouble: _Optional[str] = ..., peers: _Optional[_Iterable[_Union[MeshPeerView, _Mapping]]] = ..., lacks_conntrack: _Optional[bool] = ...) -> None: ...
 
 class MeshPeerView(_message.Message):
     __slots__ = ("name", "handshake_seconds", "answers")

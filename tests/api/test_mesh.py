@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from cli.describe import mesh_lines
 from controlplane.api import mesh as mesh_views
 from controlplane.api.look import Filter
 from controlplane.api.mesh import mesh_of, problems
@@ -165,3 +166,18 @@ def test_the_status_does_not_read_all_peers(monkeypatch):
 def test_a_list_for_one_node_has_all_its_peers():
     views = nodes(with_many_peers(101), Filter(node="n1"))
     assert [len(view.mesh.peers) for view in views] == [100]
+
+
+def test_a_missing_conntrack_is_described_but_is_no_problem():
+    node = replace(a_node("n1"), blocks=("10.9.0.0/26",))
+    state = a_state_with(node)
+    state.container_way = "auto"
+    mesh = Mesh(state)
+    mesh.heard(node.name, pb.MeshPart(mtu=1420, lacks_conntrack=True))
+    look = replace(a_look(state), mesh=mesh)
+
+    assert list(problems(look)) == []
+    assert list(mesh_lines(mesh_of(look, node))) == [
+        "wireguard, MTU 1420",
+        "`conntrack` is missing, so all calls to services pass the proxy: install the package",
+    ]

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import replace
 from ipaddress import IPv4Address
+from unittest.mock import Mock
 
 import pytest
 
@@ -199,3 +200,12 @@ def test_only_blocks_of_peers_that_answer_are_reached() -> None:
     assert not REACHED.has("10.9.1.64")
     assert not REACHED.has("")
     assert not REACHED.has("fd00::1")
+
+
+def test_a_missing_conntrack_is_known_until_it_is_installed():
+    kernel = KernelWays(LoopClock(), Mock(has=Mock(side_effect=[False, True])))
+    seen = []
+    for _ in range(2):
+        kernel.leading(None, frozenset(), {})
+        seen.append(kernel.lacks_conntrack)
+    assert seen == [True, False]
