@@ -17,7 +17,7 @@ from orb.certificates import DAY_MS
 from orb.errors import InvalidInput
 from orb.ids import Millis
 
-NONCES_MAX: Final = 3
+NONCES_MAX: Final = 10
 """Attempts of a request that is rejected because of its nonce."""
 AUTHORIZATIONS_MAX: Final = 10
 """Authorizations that one order may require; each order has one name."""

@@ -17,5 +17,8 @@ def why_invalid(found: Mapping[str, object]) -> str:
 
 def detail_of(problem: Mapping[str, object]) -> str:
     """The message of a problem document, as one line without terminal control characters."""
-    said = str(problem.get("detail", ""))[:DETAIL_CHARACTERS_MAX]
+    said = str(problem.get("detail", ""))
+    if len(said) > DETAIL_CHARACTERS_MAX:  # the cause often follows long URLs
+        end = DETAIL_CHARACTERS_MAX // 3
+        said = f"{said[: DETAIL_CHARACTERS_MAX - end - 1]}…{said[-end:]}"
     return "".join(letter if letter.isprintable() else " " for letter in said)

@@ -99,7 +99,7 @@ def test_an_account_that_the_directory_has_forgotten_is_made_again() -> None:
 
 def test_a_bad_nonce_is_tried_again_but_not_for_ever() -> None:
     directory = well()
-    directory.bad.nonces = 2
+    directory.bad.nonces = 9
     assert pem.read(run(asked(directory)) + HOST_KEY).names == (HOST,)
     directory.bad.nonces = 1_000
     assert trouble_of(directory).message == "ca.test rejects its own nonces"
@@ -109,6 +109,13 @@ def test_a_directory_that_refuses_is_quoted() -> None:
     directory = well()
     directory.bad.refuse[HOST] = "the name is on\x1b[31m a list"
     assert trouble_of(directory).message == "ca.test refuses: the name is on [31m a list"
+
+
+def test_a_long_message_keeps_the_cause_at_its_end() -> None:
+    directory = well()
+    directory.bad.refuse[HOST] = f"Get {'x' * 400}: no such host"
+    shown = f"ca.test refuses: Get {'x' * 195}…{'x' * 86}: no such host"
+    assert trouble_of(directory).message == shown
 
 
 def test_a_directory_that_has_enough_is_left_alone_for_as_long_as_it_says() -> None:
