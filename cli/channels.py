@@ -17,7 +17,7 @@ from google.protobuf.message import Message
 from cli.channel_credentials import channel_credentials
 from cli.channel_users import Users
 from cli.contexts import Context
-from cli.diagnose import PROBE_S, diagnose
+from cli.diagnose import PROBE_S, diagnose, wrong_dates
 from cli.processes import age_s
 from cli.queries import Unreachable
 from cli.rpc_errors import ANSWER_S, kind_of, metadata_of, translated
@@ -237,9 +237,7 @@ class Channels:
                 raise patience.answers[self._leader] from error  # a follower only sent us back
             if kind is errors.NotLeader and self._leader and self._leader == self._unreached:
                 # It may have answered at its address in the context.
-                raise patience.other_answer or Unavailable(
-                    f"the leader at {self._leader} does not answer from here", remedy=NAME_ALL
-                ) from error
+                raise patience.other_answer or await self._why_unreached(self._leader) from error
             if kind is errors.NotLeader and not self._leader:
                 told.message += await self._why_no_leader(address)
             raise (kind is Unavailable and patience.no_majority) or told from error
@@ -264,6 +262,14 @@ class Channels:
         if begun or patience.is_over:
             raise _closed()
         await self._clock.sleep(PAUSE_S)
+
+    async def _why_unreached(self, leader: str) -> Unavailable:
+        """The error for a leader that accepts no connection. One whose certificate has expired
+        keeps leading, because its connections to the other servers stay."""
+        if found := await wrong_dates(self._context, leader, WHY_S):
+            message = f"the leader at {leader} cannot be reached: {found.why}"
+            return Unavailable(message, remedy=found.remedy)
+        return Unavailable(f"the leader at {leader} does not answer from here", remedy=NAME_ALL)
 
     async def _why_no_leader(self, address: str) -> str:
         """The server's reason for having no leader, as the end of a sentence."""

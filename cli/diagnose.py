@@ -7,6 +7,7 @@ import asyncio
 import datetime as dt
 import os
 import ssl
+from contextlib import suppress
 from typing import Final, NamedTuple
 
 from cli.contexts import Context
@@ -29,6 +30,8 @@ class Finding(NamedTuple):
     why: str
     remedy: str = ""
     """Empty: check whether the server runs."""
+    is_about_dates: bool = False
+    """Whether the server's certificate has expired or is not valid yet."""
 
 
 class Causes(NamedTuple):
@@ -69,6 +72,16 @@ async def diagnose(context: Context) -> Causes:
     message = "\n".join([f"no server of the context {context.name!r} can be reached", *lines])
     remedies = [found.remedy for found in findings if found.remedy]
     return Causes(message, remedies[0] if remedies else CHECK_SERVER)
+
+
+async def wrong_dates(context: Context, address: str, seconds: float) -> Finding | None:
+    """The problem with the dates of one server's certificate, if it shows within *seconds*."""
+    with suppress(OSError, ValueError):
+        tls = _tls(Credentials.in_directory(context.certificates))
+        found = await asyncio.wait_for(_probe(address, tls, UNTIMELY), seconds)
+        if found.is_about_dates:
+            return found
+    return None
 
 
 def _dates(context: Context) -> Causes | None:
@@ -118,8 +131,8 @@ async def _probe(address: str, tls: ssl.SSLContext, refused: Finding) -> Finding
     except ssl.SSLCertVerificationError as error:
         if dates := out_of_date(error):
             why, remedy = dates
-            has_expired = error.verify_code == HAS_EXPIRED
-            return Finding(why, f"{remedy}; {STOP_SERVERS_FIRST}" if has_expired else remedy)
+            more = f"; {STOP_SERVERS_FIRST}" if error.verify_code == HAS_EXPIRED else ""
+            return Finding(why, remedy + more, is_about_dates=True)
         why = f"its certificate is not signed by the CA of this context ({error.verify_message})"
         return Finding(why, CHECK_CONTEXT)
     except ssl.SSLError as error:

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections import deque
+from pathlib import Path
 from typing import Any
 
 import grpc
@@ -13,7 +14,7 @@ from cli.contexts import Context
 from cli.queries import Unreachable
 from orb.clock import SystemClock
 from orb.errors import Unavailable
-from orb.tls import Credentials
+from orb.tls import Authority, Credentials, Identity
 from orb.v1 import control_pb2 as pb
 from tests.cli.fake_control import FakeCluster, Loopback, Refusal, a_status
 
@@ -289,3 +290,32 @@ async def test_a_slow_start_of_orbctl_does_not_shorten_the_time_for_connecting(
     for _ in range(2):
         await channels._reachable_server(patience)
     assert waits == [2.0, 1.0]
+
+
+async def test_an_expired_certificate_of_the_leader_alone_is_named(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name, seconds in {"CONNECT_S": 0.0, "CONNECT_AT_LEAST_S": 0.0, "WHY_S": 60.0}.items():
+        monkeypatch.setattr(f"cli.channels.{name}", seconds)
+    monkeypatch.setattr("cli.diagnose.PROBE_S", 60.0)
+    authority = Authority.create("late")
+    authority.issue(Identity("user", "ann"), tmp_path / "ann")
+    valid = authority.issue(Identity("server", "s2"), tmp_path / "s2")
+    monkeypatch.setattr("orb.tls.LEAF_DAYS", -0.001)
+    leader = Loopback(FakeCluster(), authority.issue(Identity("server", "s1"), tmp_path / "s1"))
+    away = Refusal(error="NotLeader", leader=leader.address)
+    follower = Loopback(FakeCluster(refusals=deque([away, away])), valid)
+    context = Context(
+        name="c", servers=(follower.address, leader.address), certificates=tmp_path / "ann"
+    )
+    channels = Channels(context, OverAfterOnePause())
+    try:
+        await channels._channel(follower.address).channel_ready()
+        with pytest.raises(Unavailable) as caught:
+            await channels.call("Get", pb.GetRequest(kind="KIND_NODES"), pb.GetReply)
+    finally:
+        await channels.close()
+        follower.stop()
+        leader.stop()
+    said = f"the leader at {leader.address} cannot be reached: its certificate has expired"
+    assert caught.value.message == said
