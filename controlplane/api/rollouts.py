@@ -11,9 +11,9 @@ from controlplane.api.majorities import majority_problems
 from controlplane.api.nodes import listed, natural
 from controlplane.api.paused_services import why_down_in_pause, why_no_return
 from controlplane.api.replicas import NO_REASON, StateReason, state_reason
+from controlplane.api.rollbacks import not_restored
 from controlplane.api.services import Count, count_of
 from controlplane.api.shares import remarks, routed_share
-from controlplane.api.spared_databases import spared_by
 from controlplane.entries import AUTHOR
 from controlplane.reconcilers.absent_nodes import awaited_nodes, awaited_until
 from controlplane.reconcilers.cluster_members import WAITS_MS_MAX, awaited_members
@@ -35,7 +35,6 @@ from controlplane.reconcilers.unmet_placement import why_no_node
 from controlplane.state.commands import UndoRelease
 from controlplane.state.former_revisions import last_done, left_by_rollback, status_for
 from controlplane.state.last_tasks import has_completed_work
-from controlplane.state.removed_work import note_of_rollback
 from controlplane.state.restored import target
 from controlplane.state.shares import is_in_steps, step_count, steps_of
 from controlplane.state.tables import Release, Service, State
@@ -176,14 +175,9 @@ def _status_of(look: Look, survey: Survey, key: AppKey) -> str:
             return f"{name} is paused by {release.paused_by}: {_listed(look, survey, release)}"
         return f"{name} {_WORDS[release.status]}: {release.message}{_ways_on(look, release)}"
     if release.automatic:
-        then = look.state.releases[key].get(release.restores)
-        option = option_for(look.state, key.environment)
-        work = "" if then is None else note_of_rollback(look.state, then, release.spec, option)
-        spared = listed([*spared_by(look.state, release)])
-        kept = f"; the rollback keeps {spared}, which release {release.restores} did not run"
         return (
             f"{name} returned to release {release.restores} because release "
-            f"{release.number - 1} failed{spared and kept}{work}"
+            f"{release.number - 1} failed{not_restored(look.state, release)}"
         )
     ends_trial = release.restores and release.author == AUTHOR
     return f"{name}: {release.reason}" if ends_trial else ""

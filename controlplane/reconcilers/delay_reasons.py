@@ -180,7 +180,10 @@ def _of_place(survey: Survey, place: Place, new: Sequence[Task]) -> Failure:
         apart = apart or _why_it_has_no_container(survey, place)
         return Failure(apart or f"no node takes {name}{_beside_old(survey, place)}")
     said = f": {newest.message}" if newest.message else ""
-    return Failure(f"{name} is not ready{said}", name)
+    what = "has not started" if newest.state < TaskState.RUNNING else "is not ready"
+    is_tried = newest.node and newest.revision == place.service.revision
+    where = f" on {newest.node}" if is_tried else ""
+    return Failure(f"{name} {what}{where}{said}", name)
 
 
 def _why_it_has_no_container(survey: Survey, place: Place) -> str:

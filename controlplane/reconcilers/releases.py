@@ -25,6 +25,7 @@ from controlplane.reconcilers.gate import judge_view
 from controlplane.reconcilers.late_rollbacks import late_rollback
 from controlplane.reconcilers.moving_databases import serves_alone
 from controlplane.reconcilers.moving_sidecars import stays_behind
+from controlplane.reconcilers.other_nodes import with_other_nodes
 from controlplane.reconcilers.replica_tasks import Place, has_completed, is_over
 from controlplane.reconcilers.silent_nodes import informed_at
 from controlplane.reconcilers.split_data import why_it_cannot_join
@@ -134,7 +135,7 @@ def _back(release: Release, service: Service, fault: Failure) -> RollBack:
 
 def _consequence(survey: Survey, release: Release, service: Service, fault: Failure) -> Ruling:
     """Apply the service's failure action; without an earlier good release, only report it."""
-    action = service.spec.update.failure_action
+    action, fault = service.spec.update.failure_action, with_other_nodes(survey, service, fault)
     if not release.automatic and last_done(survey.state, release.app, release.number) is None:
         return _ruling(release, ReleaseStatus.FAILED, fault)
     if action is FailureAction.PAUSE:

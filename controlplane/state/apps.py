@@ -40,6 +40,7 @@ from controlplane.state.former_revisions import (
     is_outgoing,
     retained_revision,
 )
+from controlplane.state.rollback_notes import warnings_of_scale
 from controlplane.state.shares import is_in_steps, step_count
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import Release, Service, State
@@ -154,13 +155,14 @@ def scale(state: State, stamp: Stamp, command: ScaleService) -> Answer:
     spec = replace(spec, services=services)
     if is_changed and (taken := written_volumes.objection(state, key, spec)):
         return Refused(taken)
+    early = tuple(warnings_of_scale(state, state.releases[key][app.release], spec))
     told = tuple(scaling.by_hand(state, stamp, key, counts))
     made = Applied(number=app.release, changed=False)
     if is_changed:
         made = releases.release(state, stamp, key, spec, command.reason)
     lacking = scaling.lacking_sidecars(state, key, counts) if is_changed or told else ()
     skipped = _skipped_steps(state, key, counts) if is_changed or told else ()
-    return replace(made, details=(*made.details, *told, *lacking, *skipped))
+    return replace(made, details=(*made.details, *told, *lacking, *skipped, *early))
 
 
 def _skipped_steps(state: State, app: AppKey, scaled: Iterable[str]) -> Iterator[str]:

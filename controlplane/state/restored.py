@@ -276,16 +276,6 @@ def _running(spec: AppSpec) -> AppSpec:
     return replace(spec, services=tuple(one for one in spec.services if not is_off(one)))
 
 
-def note_on_stopped(state: State, good: Release, back: AppSpec) -> str:
-    """Names the services that a rollback to *back* does not start again; empty without any."""
-    ran = diffs.by_name(_running(good.spec))
-    names = [one.name for one in back.services if is_off(one) and one.name in ran]
-    if not names or state.rules < SCALES_BACK_RULES:
-        return ""
-    more = f" and {len(rest)} more" if (rest := names[removed_work.NAMES_MAX :]) else ""
-    return f"; the rollback leaves {', '.join(names[: removed_work.NAMES_MAX])}{more} at 0 replicas"
-
-
 def without_failed(state: State, good: Release, now: Release, spec: AppSpec, name: str) -> AppSpec:
     """The app with the failed service restored to *spec*, the one of the *good* release, together
     with services that were changed with it or must be on its node. Changes of others stay, unless
@@ -313,7 +303,7 @@ def _returning(
         return found
     wider = _returning(state, good, now, back, {*names, *circle})
     # The others have not failed, and may already serve with converted data.
-    return wider if (_at_risk(state, now, back) - found).isdisjoint(wider) else found
+    return wider if (at_risk(state, now, back) - found).isdisjoint(wider) else found
 
 
 def _changed_together(
@@ -365,10 +355,11 @@ def _restarting(
 def risks_data(state: State, now: Release, back: AppSpec) -> bool:
     """Whether a service with data has another name, image or data in *back*. It may have converted
     the data, even without becoming ready, or have written where the old one does not look."""
-    return bool(_at_risk(state, now, back))
+    return bool(at_risk(state, now, back))
 
 
-def _at_risk(state: State, now: Release, back: AppSpec) -> set[str]:
+def at_risk(state: State, now: Release, back: AppSpec) -> set[str]:
+    """The names of those services."""
     had = {one.name: (one.task.container.image, {*data_of(one.task)}) for one in back.services}
     return {
         one.name

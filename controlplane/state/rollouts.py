@@ -37,13 +37,13 @@ from controlplane.state.restored import (
     is_other_version,
     is_restored,
     is_unchanged,
-    note_on_stopped,
     target,
     undone_spec,
     with_later_counts,
     with_secrets_in_use,
     without_failed,
 )
+from controlplane.state.rollback_notes import note_on_stopped, note_on_upgraded
 from controlplane.state.spared_databases import note_on_spared, runs_on, with_spared
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import Release, State
@@ -234,12 +234,15 @@ def roll_back(state: State, stamp: Stamp, command: RollBack) -> Answer:
         return Applied(number=now.number)
     way = _way_back(state, now, command)
     refused = None if way is None else _objection_to_return(state, way.good, way.spec)
-    stays = "" if way is None or not refused else f"; no way back to {way.good.number}: {refused}"
-    why = f"{command.cause}{stays}"
-    if way is not None and not refused:
+    is_down = way is None and _is_down_with_new_secrets(state, now, command.service)
+    why = command.cause
+    if way is None:
+        why += "" if is_down else note_on_upgraded(state, _last_good(state, now), now)
+    elif refused:
+        why += f"; no way back to {way.good.number}: {refused}"
+    else:
         why += note_on_stopped(state, way.good, way.spec)
         why += removed_work.note_of_rollback(state, way.good, way.spec)
-    is_down = way is None and _is_down_with_new_secrets(state, now, command.service)
     status = ReleaseStatus.PAUSED if is_down else ReleaseStatus.FAILED
     if now.status is ReleaseStatus.DONE and state.rules >= KNOWS_WAS_DONE_RULES:
         now = replace(now, was_done=True)
@@ -269,10 +272,8 @@ def after_rollback(state: State, now: Release, command: RollBack) -> AppSpec:
 def _is_down_with_new_secrets(state: State, now: Release, name: str) -> bool:
     """Whether a release that was never done fails because of new stored secrets, which a rollback
     keeps, and its failing service has stopped the former tasks."""
-    good, service = (
-        last_done(state, now.app, now.number),
-        state.services.get(ServiceKey(*now.app, name)),
-    )
+    good = last_done(state, now.app, now.number)
+    service = state.services.get(ServiceKey(*now.app, name))
     if good is None or service is None or state.rules < RETURNS_TO_SECRETS_RULES:
         return False
     is_new = now.status is ReleaseStatus.ROLLING and _secrets_of(good) != _secrets_of(now)
@@ -354,10 +355,8 @@ def _objection_to_return(state: State, good: Release, spec: AppSpec) -> str | No
 def end_trial(state: State, stamp: Stamp, command: EndTrial) -> Answer:
     """Accept an untried version, or undo it with those that were released untried along with it.
     Other services stay: they may have served with their new versions for days."""
-    service, now = (
-        state.services.get(command.service),
-        releases.current(state, command.service.owner),
-    )
+    service = state.services.get(command.service)
+    now = releases.current(state, command.service.owner)
     if service is None or now is None or not service.untried_after:
         return Refused(f"{command.service.service} has no untried version")
     if now.number != command.release:

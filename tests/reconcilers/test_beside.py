@@ -242,7 +242,9 @@ def test_what_never_gets_ready_gives_its_place_back_while_somebody_looks_at_it(
     toy.behaviour = lambda task: slow_to_be_ready(task) if task.revision == 2 else None
     toy.apply_app(web("app:v2", rollout=hasty, update=update, replicas=replicas))
     toy.run(70)
-    assert toy.release() == (2, S.PAUSED, "web/1 is not ready: no progress within the deadline")
+    (node,) = {task.node for task in toy.state.tasks.values() if task.revision == 2}
+    why = f"web/1 is not ready on {node}: no progress within the deadline"
+    assert toy.release() == (2, S.PAUSED, why)
     assert versions(toy) == {1: replicas}
     toy.run(300)
     assert versions(toy) == {1: replicas}

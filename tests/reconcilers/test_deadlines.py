@@ -48,7 +48,8 @@ def test_a_job_that_never_ends_excuses_no_other_service() -> None:
     assert toy.release() == (2, ReleaseStatus.ROLLING, "")
     toy.run(30, step_ms=5_000)
     assert (
-        toy.state.releases[SHOP][2].message == "api/1 is not ready: no progress within the deadline"
+        toy.state.releases[SHOP][2].message
+        == "api/1 is not ready on n3: no progress within the deadline"
     )
     assert toy.release()[:2] == (3, ReleaseStatus.DONE)
 
@@ -72,7 +73,7 @@ def test_a_release_whose_first_replica_stops_listening_returns_after_its_deadlin
     assert toy.living() == ["web/1@n1 r2 RUNNING", "web/2@n2 r1 RUNNING", "web/3@n3 r1 RUNNING"]
     toy.run(600, step_ms=5_000)
     assert toy.state.releases[SHOP][2].message == (
-        "web/1 is not ready: nothing listens at port 80: no progress within the deadline"
+        "web/1 is not ready on n1: nothing listens at port 80: no progress within the deadline"
     )
     assert toy.release()[:2] == (3, ReleaseStatus.DONE)
 
@@ -109,7 +110,8 @@ def test_a_canary_that_waits_for_a_person_excuses_no_other_service() -> None:
     toy.apply_app(api("app:v2"), web("app:v2"))
     toy.run(660, step_ms=5_000)
     assert (
-        toy.state.releases[SHOP][2].message == "api/1 is not ready: no progress within the deadline"
+        toy.state.releases[SHOP][2].message
+        == "api/1 is not ready on n1: no progress within the deadline"
     )
     assert toy.release()[:2] == (3, ReleaseStatus.DONE)
 

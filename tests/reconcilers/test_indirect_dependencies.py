@@ -78,7 +78,7 @@ def test_a_member_keeps_serving_if_the_changed_one_before_it_never_becomes_healt
     toy.run(700, step_ms=10_000)
     tasks = [task for task in toy.state.tasks.values() if task.replica.service == "db3"]
     assert [(task.revision, task.ready) for task in tasks] == [(1, True)]
-    why = "db1/1 is not ready: no progress within the deadline"
+    why = "db1/1 is not ready on n1: no progress within the deadline"
     assert toy.release() == (2, ReleaseStatus.PAUSED, why)
 
 

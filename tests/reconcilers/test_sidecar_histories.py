@@ -157,7 +157,12 @@ def test_a_sidecar_with_a_new_volume_does_not_leave_for_a_version_that_is_never_
         "web/1@n1 r1 RUNNING",
         f"web/1@n2 r2 {seen.name}",
     ]
-    assert verdict(history, 2) == (ReleaseStatus.FAILED, "web/1 is not ready")
+    why = {
+        TaskState.PREPARING: "web/1 has not started on n2: no progress within the deadline "
+        "(only n2 has tried this version)",
+        TaskState.RUNNING: "web/1 is not ready on n2",
+    }
+    assert verdict(history, 2) == (ReleaseStatus.FAILED, why[seen])
 
 
 def test_a_sidecar_with_a_new_volume_waits_as_long_as_its_service_may_start() -> None:

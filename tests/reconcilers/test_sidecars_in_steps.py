@@ -357,7 +357,7 @@ def test_an_old_sidecar_that_keeps_crashing_is_no_progress() -> None:
     rollout = RolloutSpec(deadline_ms=Millis(120_000))
     cluster.apply_app(replace(vpn("vpn:v2"), replicas=3, rollout=rollout), side)
     cluster.run(300, step_ms=2_000)
-    why = "vpn/3 is not ready: no progress within the deadline"
+    why = "vpn/3 is not ready on n3: no progress within the deadline"
     assert cluster.state.releases[SHOP][2].message == why
 
 

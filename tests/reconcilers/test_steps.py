@@ -232,7 +232,8 @@ def test_what_is_never_ready_is_rolled_back_after_the_deadline() -> None:
     assert toy.release() == (2, S.ROLLING, "")
     toy.run(5)
     assert (
-        toy.state.releases[SHOP][2].message == "web/1 is not ready: no progress within the deadline"
+        toy.state.releases[SHOP][2].message
+        == "web/1 is not ready on n3: no progress within the deadline"
     )
     assert (toy.release(), versions(toy)) == ((3, S.DONE, ""), {1: 5})
 

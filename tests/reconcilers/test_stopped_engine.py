@@ -175,7 +175,7 @@ def test_a_version_that_does_not_become_ready_is_not_excused_by_a_missing_engine
     pauses = UpdateConfig(failure_action=FailureAction.PAUSE)
     toy.apply_app(a_service_spec(replicas=1, image="app:v2", update=pauses), side)
     toy.run(700, step_ms=10_000)
-    why = "web/1 is not ready: no progress within the deadline"
+    why = "web/1 is not ready on n2: no progress within the deadline"
     assert toy.release() == (2, ReleaseStatus.PAUSED, why)
 
 

@@ -1,0 +1,69 @@
+"""Tells people what a rollback does not bring back."""
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from controlplane.state import counts
+from controlplane.state.former_revisions import is_off
+from controlplane.state.removed_work import NAMES_MAX
+from controlplane.state.restored import at_risk, good_before
+from controlplane.state.tables import Release, State
+from orb.lifecycle import ReleaseStatus
+from orb.spec import AppSpec
+
+NOTES_RULES: Final = 3
+"""Since these rules, failures and answers have these notes."""
+
+
+def note_on_stopped(state: State, good: Release, back: AppSpec) -> str:
+    """Names the services that a rollback to *back* does not start again; empty without any."""
+    names = stopped_since(good.spec, back)
+    if not names or state.rules < NOTES_RULES:
+        return ""
+    return f"; the rollback leaves {_listed(names)} at 0 replicas"
+
+
+def stopped_since(old: AppSpec, new: AppSpec) -> list[str]:
+    """The services that had replicas and now have none."""
+    ran = {one.name for one in old.services if not is_off(one)}
+    return [one.name for one in new.services if is_off(one) and one.name in ran]
+
+
+def note_on_upgraded(state: State, good: Release | None, now: Release) -> str:
+    """Names the services that get no late rollback either, if *now* fails without one."""
+    if good is None or state.rules < NOTES_RULES:
+        return ""
+    names = sorted(at_risk(state, now, good.spec) & _servers(now.spec))
+    if not names:
+        return ""
+    return (
+        f"; the new version of {_listed(names)} is not rolled back, even if it stays down, because "
+        f"it may have changed its data: apply a corrected version, or `undo` to release "
+        f"{good.number} if that can still read the data"
+    )
+
+
+def warnings_of_scale(state: State, before: Release, scaled: AppSpec) -> Iterator[str]:
+    """A warning if a service stops while one that may be its successor can still be rolled back.
+    Only a person knows whether it is one. If both are scaled at once, they return together."""
+    if before.status is ReleaseStatus.DONE or state.rules < NOTES_RULES:
+        return
+    if (good := good_before(state, before)) is None:
+        return
+    ran, gains = _servers(good.spec), counts.changes(before.spec, scaled)
+    stopped = _listed([name for name in stopped_since(before.spec, scaled) if name in ran])
+    new = _listed(sorted(name for name in _servers(scaled) - ran if gains.get(name, 0) <= 0))
+    if stopped and new:
+        yield (
+            f"warning: the release of {new} is not done, and a rollback would leave {stopped} at 0 "
+            f"replicas; if one of them must serve, scale {stopped} up again until it is done"
+        )
+
+
+def _servers(spec: AppSpec) -> set[str]:
+    return {one.name for one in spec.services if not is_off(one) and not one.is_job}
+
+
+def _listed(names: Sequence[str]) -> str:
+    more = f" and {len(names) - NAMES_MAX} more" if names[NAMES_MAX:] else ""
+    return ", ".join(names[:NAMES_MAX]) + more

@@ -1,0 +1,111 @@
+"""A failure says what stays down, what a person can do, and which node may be the cause."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.api.look import Filter
+from controlplane.api.rollouts import under_way
+from controlplane.state.commands import ScaleService, UndoRelease
+from orb.ids import ServiceKey
+from orb.lifecycle import Availability, ReleaseStatus, TaskState
+from orb.spec import Dependency
+from orb.work import Report
+from tests.api.looks import a_look
+from tests.factories import a_service_spec
+from tests.reconcilers.rejoin_histories import SHOP
+from tests.reconcilers.test_joiners import a_cluster
+from tests.reconcilers.test_rollback_with_dependencies import Shop, server
+
+UPGRADED = (
+    "; the new version of db is not rolled back, even if it stays down, because it may have "
+    "changed its data: apply a corrected version, or `undo` to release 1 if that can still read "
+    "the data"
+)
+EARLY = (
+    "warning: the release of green is not done, and a rollback would leave blue at 0 replicas; if "
+    "one of them must serve, scale blue up again until it is done"
+)
+LATE = "no progress within the deadline"
+ONLY, READY = "(only n1 has tried this version)", "(this version is ready on n1, so check n2)"
+
+
+def status(shop):
+    return list(under_way(replace(a_look(shop.toy.state), now=shop.toy.now), Filter()))
+
+
+def scale_blue(shop, count, **others):
+    key = ServiceKey(*SHOP, "blue")
+    made = shop.toy.do(ScaleService(service=key, replicas=count, others=others))
+    return [line for line in made.details if line.startswith("warning")]
+
+
+@pytest.mark.parametrize(("rules", "note"), [(3, UPGRADED), (2, "")])
+def test_the_failure_of_a_client_names_the_database_that_stays_down(rules, note):
+    api, shop = server("api::1", "1", Dependency(service="db", restart=True)), Shop()
+    shop.apply(api, server("db:x:1", "1"))
+    shop.broken = ("api", 2)
+    shop.toy.apply_app(api, server("db:x:1", "hangs", image="db:2"))
+    shop.toy.state.rules = rules
+    shop.toy.run(60, 5_000)
+    why = f"shop: release 2 has failed: api/1 failed 3 times, last on n1: exit code 1{note}"
+    assert (status(shop.play(["wait"])), shop.serving()) == ([why], {})
+    shop.toy.do(UndoRelease(app=SHOP, to=1))
+    assert shop.play(["wait"]).serving() == {"api": "1", "db": "1"}
+
+
+@pytest.mark.parametrize(
+    ("data", "how"), [("", " (`orbctl scale shop.blue=2` starts blue again)"), ("x", "")]
+)
+def test_a_service_that_stops_too_early_is_named_before_and_after_the_rollback(data, how):
+    blue = server(f"blue:{data}:2", "1")
+    shop = Shop().apply(blue).apply(blue, server("green::2", "hangs"))
+    assert scale_blue(shop, 0) == [EARLY]
+    back = "shop: release 4 returned to release 1 because release 3 failed"
+    assert status(shop.play(["wait"])) == [f"{back}; the rollback leaves blue at 0 replicas{how}"]
+    scale_blue(shop, 2)
+    assert (status(shop.play(["wait"])), shop.serving()) == ([], {"blue": "1"})
+
+
+def test_the_advice_of_that_warning_works():
+    blue = server("blue::2", "1")
+    shop = Shop().apply(blue).apply(blue, server("green::2", "hangs"))
+    assert (scale_blue(shop, 0), scale_blue(shop, 2)) == ([EARLY], [])
+    assert shop.play(["wait"]).serving() == {"blue": "1"}
+
+
+@pytest.mark.parametrize(
+    ("version", "blues", "greens", "serving"),
+    [("1", 0, 2, "green"), ("hangs", 1, 2, "blue"), ("hangs", 0, 3, "blue")],
+)
+def test_a_scale_that_leaves_a_service_does_not_warn(version, blues, greens, serving):
+    blue = server("blue::2", "1")
+    shop = Shop().apply(blue).apply(blue, server("green::2", version))
+    assert scale_blue(shop, blues, green=greens) == []
+    assert shop.play(["wait"]).serving() == {serving: "1"}
+
+
+@pytest.mark.parametrize(
+    ("node", "state", "why"),
+    [
+        ("n1", TaskState.FAILED, f"web/1 failed 3 times, last on n1: it did not start {ONLY}"),
+        ("n2", TaskState.FAILED, f"web/2 failed 3 times, last on n2: it did not start {READY}"),
+        ("n1", TaskState.STARTING, f"web/1 has not started on n1: {LATE} {ONLY}"),
+        ("n2", TaskState.PREPARING, f"web/2 has not started on n2: {LATE} {READY}"),
+        ("n2", TaskState.RUNNING, f"web/2 is not ready on n2: {LATE}"),
+    ],
+)
+def test_a_failure_names_the_node_whose_drain_helps(node, state, why):
+    cluster = a_cluster(a_service_spec("web", replicas=3))
+    cluster.behaviour = lambda task: (
+        Report(task=task.id, state=state) if task.node == node and not task.ready else None
+    )
+    new = a_service_spec("web", replicas=3, image="web:v2")
+    cluster.apply_app(new)
+    cluster.run(40, 2_000)
+    cluster.run(900, 100_000)
+    assert cluster.state.releases[SHOP][2].message == why
+    cluster.set_availability(node, Availability.DRAINING)
+    cluster.apply_app(new)
+    cluster.run(100, 5_000)
+    assert cluster.release() == (4, ReleaseStatus.DONE, "")
