@@ -17,6 +17,7 @@ from orb.autoscale import Lag
 from orb.clock import Clock
 from orb.errors import Conflict, OrbError
 from orb.ids import NodeName, ServiceKey
+from orb.passwords import discreet
 from orb.spec import REPLICAS_MAX
 from orb.v1 import agent_pb2 as pb
 
@@ -30,6 +31,8 @@ FAILURES_MIN: Final = 3
 """So many failed measurements in a row are a problem; one may fail because its task stops."""
 OUTPUT_BYTES_MAX: Final = 4_096
 """The output of a command; more is an error."""
+ERROR_BYTES_MAX: Final = 32_768
+"""The error output that is read; enough to reach the end of a traceback."""
 AMOUNT_MAX: Final = 1e15
 _FETCH: Final = 'command -v curl >/dev/null && exec curl -fsSLg "$0"; exec wget -q -O - "$0"'
 """Fetches a URL, which is an argument and not part of the script, with a program of the image. At
@@ -127,6 +130,7 @@ class Lags:
 
     def _fails(self, key: ServiceKey, task: Task, lag: Lag, why: str) -> None:
         self._turns[key] += 1
+        why = discreet(why)
         who = "Kafka" if lag.kafka else task.replica.name
         unknown = f"{who} does not report how much work waits"
         times = self._failing.get(key, (0, ""))[0] + 1
@@ -162,12 +166,12 @@ class Lags:
                     case "stdout":
                         output += message.stdout
                     case "stderr":
-                        error = (error + message.stderr)[:OUTPUT_BYTES_MAX]
+                        error = (error + message.stderr)[:ERROR_BYTES_MAX]
                     case "error":
                         raise Conflict(f"the command could not be started: {message.error}")
                     case "exit_code" if message.exit_code:
                         said = error or output  # the engine reports a missing program as output
-                        why = said.decode(errors="replace").strip().partition("\n")[0][:200]
+                        why = _reason(said)
                         is_told = start.HasField("kafka") and why
                         raise Conflict(why if is_told else f"exit code {message.exit_code}: {why}")
                     case "exit_code":
@@ -177,6 +181,13 @@ class Lags:
                 if len(output) > OUTPUT_BYTES_MAX:
                     raise Conflict(f"the command says more than {OUTPUT_BYTES_MAX} bytes")
         raise Conflict("the command did not finish")
+
+
+def _reason(said: bytes) -> str:
+    """The first and last line: a warning or a traceback may come before the cause. Passwords are
+    hidden before the cut, which could leave a part of one."""
+    first, *others = said.decode(errors="replace").strip().split("\n")
+    return " … ".join(discreet(line.strip())[:200] for line in (first, *others[-1:]))
 
 
 def _question(task: Task, lag: Lag) -> pb.StartExec:

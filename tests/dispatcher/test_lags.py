@@ -263,3 +263,23 @@ def test_a_list_of_numbers_is_not_taken_for_its_first(output: bytes) -> None:
 def test_details_may_follow_the_number(output: bytes, amount: int) -> None:
     """As those of `redis-cli xpending` do."""
     assert read(output) == (amount, None)
+
+
+@pytest.mark.parametrize(
+    ("said", "code", "why"),
+    [
+        (b"Traceback:\n" + b"  File\n" * 999 + b"Refused\n", 1, "exit code 1: Traceback: … Refused"),
+        (b"http://me:abc@mq/: no wget", 127, "exit code 127: http://me:***@mq/: no wget"),
+        (b"http://me:" + b"x" * 300 + b"@mq/", 1, "exit code 1: http://me:***@mq/"),
+        (b"amqp://me:abc@mq/", 0, "'amqp://me:***@mq/' is not a number"),
+    ],
+    ids=["traceback", "password", "long password", "password in output"],
+)
+def test_a_problem_has_the_cause_and_no_password(said: bytes, code: int, why: str) -> None:
+    output = pb.ExecFromTask(stderr=said) if code else pb.ExecFromTask(stdout=said)
+    scene = Scene(COMMAND, output, pb.ExecFromTask(exit_code=code))
+    for _ in range(3):
+        run(scene.lags.ask_all())
+
+    unknown = "web/2 does not report how much work waits, so autoscaling cannot follow the queue"
+    assert scene.lags.problems == {WEB: f"{unknown}: {why}"}
