@@ -82,12 +82,14 @@ class _Record:
         self.lag = lag
 
     def note_replicas(self, service: Service) -> None:
-        """Drop samples that follow from a higher number of replicas. Those of memory are not too
-        high for a number that autoscaling has chosen."""
+        """Drop samples that follow from a higher number of replicas. Those of memory and lag are
+        not too high for a number that autoscaling has chosen."""
         if service.spec.replicas < self.replicas:
             self.workload.loads.pop(Metric.LATENCY, None)
             if service.choice is not None and service.choice.author:
                 self.workload.loads.pop(Metric.MEMORY, None)
+                if Metric.LAG in self.workload.loads:  # a missing one would stop all adding
+                    self.workload.loads[Metric.LAG] = Load()
         self.replicas = service.spec.replicas
 
     def note_cpu(self, now: Millis) -> None:

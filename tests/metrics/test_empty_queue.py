@@ -1,7 +1,10 @@
 """A load that begins after measurements of exactly zero."""
 
+from dataclasses import replace
+
 import pytest
 
+from controlplane.state.choices import Choice
 from orb.autoscale import Autoscale, Lag
 from tests.metrics.test_workloads import WEB, World
 
@@ -39,3 +42,18 @@ def test_a_huge_backlog_that_is_gone_does_not_hide_the_next_one(backlog: int) ->
     hold(world, backlog, 300)
     assert hold(world, 0, 600) == 1
     assert hold(world, 3_000, 10) == 20
+
+
+@pytest.mark.parametrize(("amount", "chosen"), [(0, 1), (5_000, 20)])
+def test_only_waiting_work_undoes_a_lower_number_of_a_person(amount: int, chosen: int) -> None:
+    world = World(Autoscale(most=20, lag=Lag(target=100, command=("count",))), replicas=1)
+    hold(world, 5_000, 30)
+    assert hold(world, 0, 60) == 20
+    world.want(1)
+    choice = Choice(at=world.now, old=20, author="ann")
+    world.state.services[WEB] = replace(world.state.services[WEB], choice=choice)
+
+    world.serve(2, each=0)
+
+    assert world.decided() == []
+    assert hold(world, amount, 10) == chosen
