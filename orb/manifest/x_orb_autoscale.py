@@ -151,7 +151,8 @@ def _schedule(entries: Entries, context: Context) -> tuple[Bounds, ...]:
         return ()
     node = entries["schedule"].node
     found = []
-    for item in node.items if isinstance(node, ListNode) else (node,):
+    items = node.items if isinstance(node, ListNode) else (node,)
+    for item in items:
         inner = _written(context.values.entries(item, "an item of `schedule`"))
         least, most = _bounds(inner, item, context, "`schedule`")
         cron = context.values.optional(inner, "cron", context.values.text) or ""
@@ -160,6 +161,10 @@ def _schedule(entries: Entries, context: Context) -> tuple[Bounds, ...]:
             if parse(cron, timezone).never_occurs:
                 message = f"{cron[:80]!r} never occurs, so this item of `schedule` has no effect"
                 context.problems.warn(item.place, message, "Name a day that the month has.")
+            elif len(items) == 1:
+                message = "`schedule` has only one item, so its limits apply at all times"
+                remedy = "Add an item without `min` and `max` for the time at which they end."
+                context.problems.warn(item.place, message, remedy)
         except InvalidInput as error:
             context.problems.error(item.place, error.message, error.remedy)
         found.append(Bounds(cron=cron, timezone=timezone, least=least, most=most))

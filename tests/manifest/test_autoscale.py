@@ -53,10 +53,17 @@ def test_every_key_is_understood_and_written_back(tmp_path: Path) -> None:
     ],
 )
 def test_a_time_that_never_occurs_is_warned_of(tmp_path: Path, cron: str, count: int) -> None:
-    autoscale = f"{{max: 5, schedule: {{cron: '{cron}', min: 2}}}}"
+    autoscale = f"{{max: 5, schedule: [{{cron: '{cron}', min: 2}}, {{cron: 0 9 * * *}}]}}"
     text = f"services: {{web: {{image: i, x-orb: {{autoscale: {autoscale}}}}}}}"
     said = [one.message for one in loaded(tmp_path, text).warnings]
     assert said == [f"{cron!r} never occurs, so this item of `schedule` has no effect"] * count
+
+
+def test_a_schedule_without_an_end_is_warned_of(tmp_path: Path) -> None:
+    autoscale = "{max: 5, schedule: {cron: '* * 24-26 12 *', max: 1}}"
+    text = f"services: {{web: {{image: i, x-orb: {{autoscale: {autoscale}}}}}}}"
+    said = [one.message for one in loaded(tmp_path, text).warnings]
+    assert said == ["`schedule` has only one item, so its limits apply at all times"]
 
 
 def test_a_service_that_autoscales_never_finishes(tmp_path: Path) -> None:
