@@ -11,6 +11,7 @@ from contextlib import AbstractAsyncContextManager
 from typing import Final, Protocol
 
 from controlplane.dispatcher.relays import ExecRelay
+from controlplane.reconcilers.replica_tasks import is_over, place
 from controlplane.state.own_commands import Happened
 from controlplane.state.tables import State, Task
 from orb.autoscale import Lag
@@ -41,6 +42,7 @@ follows redirects (`-L`) and takes brackets as they are (`-g`)."""
 
 _TOO_OLD: Final = ("sh", "-c", "echo 'the agent of this node is too old to ask Kafka' >&2; exit 1")
 """What an agent without support for Kafka runs instead."""
+_ALL_ENDED: Final = "all replicas have ended for good; a worker needs `restart: always`"
 
 Waiting = Callable[[ServiceKey, float | None, int | None], None]
 """Receives the amount of waiting work (None if unknown), and the number of replicas beyond which
@@ -97,8 +99,10 @@ class Lags:
     async def _ask(self, key: ServiceKey, lag: Lag) -> None:
         task = self._somebody(key)
         if task is None or task.node is None:
-            self._waiting(key, None, None)  # its replicas are starting, which is reported elsewhere
-            if key in self._failing:
+            self._waiting(key, None, None)
+            if (ended := self._last_for_good(key)) is not None:
+                self._fails(key, ended, lag, _ALL_ENDED)
+            elif key in self._failing:  # its replicas are starting, which is reported elsewhere
                 self._failing[key] = (1, "")  # no second event if the next replica fails too
             return
         most = None
@@ -156,6 +160,17 @@ class Lags:
         )
         ready = [task for task in tasks if task.ready and task.wanted]
         return ready[self._turns[key] % len(ready)] if ready else None
+
+    def _last_for_good(self, key: ServiceKey) -> Task | None:
+        """An ended task, if the restart policy starts no replica of the service again."""
+        state, now = self._state, self._clock.now()
+        service = state.services.get(key)
+        if service is None:
+            return None
+        kept = (one for one in state.replicas_in(key) if one.key.number <= service.spec.replicas)
+        places = [place(service, one, state.tasks_in(one.key)) for one in kept]
+        have_ended = all(not one.wanted and is_over(one, now) for one in places)
+        return places[0].last if places and have_ended else None
 
     async def _output(self, node: NodeName, start: pb.StartExec) -> bytes:
         """The output of the command. Raises OrbError if it fails."""

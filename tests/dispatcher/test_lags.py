@@ -15,6 +15,8 @@ from controlplane.dispatcher.relays import ExecRelay, Relay
 from orb.autoscale import Autoscale, Lag
 from orb.errors import Conflict
 from orb.ids import NodeName, ServiceKey
+from orb.lifecycle import TaskState
+from orb.spec import RestartCondition
 from orb.v1 import agent_pb2 as pb
 from tests.factories import a_service, a_service_key, a_state_with, a_task
 from tests.virtual_time import LoopClock, run
@@ -268,7 +270,11 @@ def test_details_may_follow_the_number(output: bytes, amount: int) -> None:
 @pytest.mark.parametrize(
     ("said", "code", "why"),
     [
-        (b"Traceback:\n" + b"  File\n" * 999 + b"Refused\n", 1, "exit code 1: Traceback: … Refused"),
+        (
+            b"Traceback:\n" + b"  File\n" * 999 + b"Refused\n",
+            1,
+            "exit code 1: Traceback: … Refused",
+        ),
         (b"http://me:abc@mq/: no wget", 127, "exit code 127: http://me:***@mq/: no wget"),
         (b"http://me:" + b"x" * 300 + b"@mq/", 1, "exit code 1: http://me:***@mq/"),
         (b"amqp://me:abc@mq/", 0, "'amqp://me:***@mq/' is not a number"),
@@ -283,3 +289,33 @@ def test_a_problem_has_the_cause_and_no_password(said: bytes, code: int, why: st
 
     unknown = "web/2 does not report how much work waits, so autoscaling cannot follow the queue"
     assert scene.lags.problems == {WEB: f"{unknown}: {why}"}
+
+
+@pytest.mark.parametrize(
+    ("condition", "second", "is_problem"),
+    [
+        (RestartCondition.ON_FAILURE, TaskState.STOPPED, True),
+        (RestartCondition.ON_FAILURE, TaskState.RUNNING, False),
+        (RestartCondition.ANY, TaskState.STOPPED, False),
+    ],
+)
+def test_a_queue_whose_workers_have_all_completed_is_a_problem(
+    condition: RestartCondition, second: TaskState, *, is_problem: bool
+) -> None:
+    service = a_service(replicas=2)
+    restart = replace(service.spec.restart, condition=condition)
+    spec = replace(service.spec, restart=restart, autoscale=Autoscale(most=9, lag=COMMAND))
+    tasks = [
+        replace(a_task(number, f"web/{number}", node="n1", ready=False), state=now, exit_code=0)
+        for number, now in enumerate((TaskState.STOPPED, second), 1)
+    ]
+    state = a_state_with(replace(service, spec=spec), *tasks)
+    lags = Lags(state, Containers(), LoopClock(), lambda *_: None, lambda _: None)
+    for _ in range(3):
+        run(lags.ask_all())
+
+    why = (
+        "web/1 does not report how much work waits, so autoscaling cannot follow the queue: all "
+        "replicas have ended for good; a worker needs `restart: always`"
+    )
+    assert lags.problems == ({WEB: why} if is_problem else {})
