@@ -9,13 +9,13 @@ FROM ${BASE}
 # Since Debian 13, the program `docker` has a package of its own.
 RUN set -e; \
     missing=; \
-    for program in docker dockerd haproxy tini iptables nft wg wireguard-go conntrack python3 ip; do \
+    for program in docker dockerd haproxy tini iptables nft wg wireguard-go conntrack python3 ip mount; do \
       command -v "$program" >/dev/null || missing="$missing $program"; \
     done; \
     if [ -n "$missing" ]; then \
       apt-get update; \
       apt-get install -y --no-install-recommends \
-        ca-certificates conntrack docker.io haproxy iptables iproute2 nftables procps \
+        ca-certificates conntrack docker.io haproxy iptables iproute2 mount nftables procps \
         python3 python3-venv tini wireguard-go wireguard-tools; \
       command -v docker >/dev/null || apt-get install -y --no-install-recommends docker-cli; \
       rm -rf /var/lib/apt/lists/*; \

@@ -49,7 +49,7 @@ def test_the_image_has_the_packages_for_direct_connections(file: str) -> None:
     assert {"conntrack", "iproute2", "nftables", "wireguard-go", "wireguard-tools"} - words == set()
 
 
-def builds_of_the_lab(folder: Path, fails_with: str) -> tuple[int, list[str]]:
+def builds_of_the_lab(folder: Path, fails_with: str, base: str = "") -> tuple[int, list[str]]:
     """The exit code of `lab.sh image`, and the flags for pip in each build. A build fails if its
     arguments match the pattern *fails_with*."""
     shutil.copytree(ROOT / "deploy", folder / "deploy")
@@ -59,6 +59,8 @@ def builds_of_the_lab(folder: Path, fails_with: str) -> tuple[int, list[str]]:
         (folder / "bin" / name).write_text(f"#!/bin/sh\n{script}\n")
         (folder / "bin" / name).chmod(0o755)
     variables = {"PATH": f"{folder}/bin:{os.defpath}", "VENV": str(folder), "PIP_FLAGS": "--pre"}
+    variables |= {"BASE": base} if base else {}
+    (folder / "deploy/example-image.sh").write_text('printf %s "$BASE" >base-of-examples')
     command = ["sh", "deploy/lab/lab.sh", "image"]
     ran = subprocess.run(command, cwd=folder, env=variables, capture_output=True, check=False)
     return ran.returncode, re.findall(r"PIP_FLAGS=(\S*)", (folder / "calls").read_text())
@@ -76,3 +78,8 @@ def test_the_lab_downloads_packages_if_those_of_the_machine_do_not_fit_the_image
     tmp_path: Path, fails_with: str, expected: tuple[int, list[str]]
 ) -> None:
     assert builds_of_the_lab(tmp_path, fails_with) == expected
+
+
+def test_the_examples_do_not_get_the_base_of_the_lab(tmp_path: Path) -> None:
+    assert builds_of_the_lab(tmp_path, "-never", base="debian:13") == (0, ["--no-index"])
+    assert (tmp_path / "base-of-examples").read_text() == ""

@@ -63,7 +63,7 @@ build() {
     say "the collected packages are not enough: building again with downloads …"
     build_with "${PIP_FLAGS:-}"
   fi
-  sh deploy/example-image.sh
+  BASE='' sh deploy/example-image.sh # its base is busybox: Debian has no `httpd`
   mkdir -p build/lab
   docker save --output build/lab/example.tar orb-example:1
 }
