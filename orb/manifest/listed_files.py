@@ -16,7 +16,7 @@ def listed_in(variables: Mapping[str, str]) -> tuple[Path, ...]:
 
 def real_files(listed: Sequence[Path]) -> list[str]:
     """The real paths of the files, for comparison. A folder stands for the manifest in it."""
-    return list(dict.fromkeys(_real(manifest_in(path) or path) for path in listed))
+    return [_real(manifest_in(path) or path) for path in listed]
 
 
 def _real(path: Path) -> str:
@@ -32,7 +32,8 @@ def _project(files: Sequence[Path]) -> tuple[str, list[str]]:
 def _with_overrides(listed: Sequence[Path], environment: str) -> Sequence[Path]:
     first = manifest_in(listed[0]) or listed[0]
     was_found = len(listed) == 1 and first != listed[0]
-    return [*listed, *overrides(first, environment, found=was_found)] if first.name else listed
+    more = overrides(first, environment, found=was_found) if first.name else ()
+    return [*listed, *(path for path in more if _real(path) not in real_files(listed))]
 
 
 def why_partial(

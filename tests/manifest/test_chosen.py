@@ -206,3 +206,13 @@ def test_the_same_files_in_another_folder_or_order_count_as_others(tmp_path, mon
     (tmp_path / "live/compose.yaml").symlink_to("../compose.yaml")
     monkeypatch.chdir(tmp_path / "below")
     assert load([], environment={}).why_partial == "COMPOSE_FILE lists other files"
+
+
+@pytest.mark.parametrize(("again", "is_partial"), [("", False), (":compose.yaml", True)])
+def test_a_file_that_is_listed_twice_counts_twice(tmp_path, monkeypatch, again, is_partial):
+    for name in ("compose.yaml", "compose.prod.yaml"):
+        (tmp_path / name).write_text("services: {web: {image: i}}")
+    (tmp_path / ".env").write_text(f"COMPOSE_FILE=compose.yaml:compose.prod.yaml{again}")
+    (tmp_path / "below").mkdir()
+    monkeypatch.chdir(tmp_path / "below")
+    assert bool(load([], environment={}, target_environment="prod").why_partial) == is_partial
