@@ -3,6 +3,7 @@
 import asyncio
 import datetime as dt
 import shutil
+from asyncio import run
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from pathlib import Path
@@ -29,7 +30,6 @@ from orb.spec import ContainerSpec, TaskSpec, VolumeSpec
 from orb.volumes import VOLUMES_FOLDER, nameless
 from tests.agent.builders import an_assignment
 from tests.factories import a_grant, a_task_spec, a_volume
-from tests.virtual_time import run
 
 OWNER = Owner("cluster", "n1")
 
@@ -141,7 +141,7 @@ def test_data_that_would_be_deleted_with_the_last_container_of_its_replica_is_ke
         run(volumes.rescue(old))
         assert list(tmp_path.glob(f"{VOLUMES_FOLDER}/*/rows")) == []
 
-        asyncio.run(volumes.rescue(new))
+        run(volumes.rescue(new))
         (kept,) = tmp_path.glob(f"{VOLUMES_FOLDER}/*/rows")
         assert kept.read_text() == "b"
         volume = nameless(ReplicaKey("default", "shop", "db", 1), "/var/lib/db")
@@ -194,7 +194,7 @@ def test_a_removal_and_a_start_do_not_copy_the_same_data_at_once(tmp_path: Path)
             start = volumes.with_nameless(task, ["/var/lib/db"], ())
             await asyncio.gather(volumes.rescue(old), start)
 
-        asyncio.run(both())
+        run(both())
 
     assert [each.name for each in tmp_path.glob(f"{VOLUMES_FOLDER}/*/*")] == ["rows"]
 
@@ -428,8 +428,8 @@ def test_a_volume_that_hangs_does_not_delay_a_task_with_another(tmp_path: Path) 
     async def start_both() -> None:
         async with asyncio.TaskGroup() as group:
             hanging = group.create_task(volumes.have(served))
-            await asyncio.sleep(1)
-            assert await asyncio.wait_for(volumes.have(local), 1) == local
+            await asyncio.sleep(0)
+            assert await asyncio.wait_for(volumes.have(local), 60) == local
             hanging.cancel()
 
     run(start_both())

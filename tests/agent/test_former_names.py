@@ -1,5 +1,6 @@
 """A renamed node continues with the data of its volumes, or its tasks wait."""
 
+from asyncio import run
 from dataclasses import replace
 from pathlib import Path
 
@@ -14,7 +15,6 @@ from orb.volumes import VOLUMES_FOLDER
 from tests.agent.builders import an_assignment
 from tests.agent.test_volume_options import PLAIN, Kept, nfs
 from tests.factories import a_task_spec, a_volume
-from tests.virtual_time import run
 
 ALIKE = (("shop", "db-data"), ("shop-db", "data"))
 """Two apps and their volumes, which have the same usual name."""

@@ -1,5 +1,6 @@
 """Which volume of the engine a task uses after its manifest has changed the place of the data."""
 
+from asyncio import run
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from pathlib import Path
@@ -15,7 +16,6 @@ from orb.spec import VolumeSpec
 from tests.agent.builders import an_assignment
 from tests.agent.test_docker_volumes import Left
 from tests.factories import a_task_spec, a_volume
-from tests.virtual_time import run
 
 PLAIN = VolumeSpec(name="data")
 
@@ -53,6 +53,7 @@ class Kept(Left):
     def _keep(self, name: str, driver: str, options: Any, labels: Any) -> None:
         made = {"Name": name, "Driver": driver, "Options": options, "Labels": labels}
         made["Scope"] = "global" if driver == "cloud" else "local"
+        made["Mountpoint"] = str(self.root / "volumes" / name / "_data")
         self.there.setdefault(name, made)
 
     def start(self, volume: VolumeSpec, node: str = "n1") -> Mapping[str, Any]:

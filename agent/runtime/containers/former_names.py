@@ -11,8 +11,8 @@ from shlex import quote
 
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.body import ENDS_KEPT, LABEL_OWNER, Owner
+from agent.runtime.containers.volume_folders import has_folder, look_at
 from agent.runtime.containers.volume_places import SHARED, Volume, has_files, is_folder_of_ours
-from agent.runtime.strict_paths import is_dir
 
 _Inspect = Callable[[str], Awaitable[Volume | None]]
 
@@ -29,19 +29,24 @@ class FormerNames:
     async def to_use(self, inspect: _Inspect) -> str:
         """The name for tasks. A volume without a folder of ours keeps its former one: the engine
         cannot rename it. Raises RuntimeFailure."""
-        if not self.names or self._has_folder(self.name, *self.names) or await inspect(self.name):
+        if (
+            not self.names
+            or await self._has_folder(self.name, *self.names)
+            or await inspect(self.name)
+        ):
             return self.name
         found = await inspect(self.names[0])
         return self.names[0] if found and not is_folder_of_ours(found) else self.name
 
-    def check_moved(self, found: Volume | None) -> None:
+    async def check_moved(self, found: Volume | None) -> None:
         """Raise RuntimeFailure if the data is in a folder with a former name. The engine may have
         *found* the volume nevertheless, if the node has had its present name before."""
         if self.root is None or (found and not is_folder_of_ours(found)):
             return
         for former in self.names:
-            if not self._has_folder(self.name) and has_files(self.root / former):
-                old, new = quote(str(self.root / former)), quote(str(self.root / self.name))
+            folder = self.root / former
+            if not await self._has_folder(self.name) and await look_at(folder, has_files, folder):
+                old, new = quote(str(folder)), quote(str(self.root / self.name))
                 raise RuntimeFailure(
                     "this node has data of the volume from before it was renamed; if that is the "
                     f"newest, `mv -T {old} {new}` there continues with it. `mkdir {new}` lets it "
@@ -49,18 +54,20 @@ class FormerNames:
                     temporary=True,
                 )
 
-    def why_lost(self) -> str:
+    async def why_lost(self) -> str:
         """What to say of a missing volume whose former folders are gone too; else empty."""
-        if not self.names or self._has_folder(*self.names):
+        if not self.names or await self._has_folder(*self.names):
             return ""
         return (
             f"was called {self.names[0]} before this node was renamed, and its data has neither "
             "name now: it has got a wrong one or was deleted, or its disk is not mounted"
         )
 
-    def _has_folder(self, *names: str) -> bool:
-        root = self.root
-        return root is not None and any(is_dir(root / name) for name in names)
+    async def _has_folder(self, *names: str) -> bool:
+        for name in names:
+            if await has_folder(self.root, name):
+                return True
+        return False
 
 
 def former_names(

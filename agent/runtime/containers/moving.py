@@ -7,6 +7,7 @@ from hashlib import sha256
 from pathlib import Path
 
 from agent.runtime.base import RuntimeFailure
+from agent.runtime.containers.volume_folders import look_at
 from agent.runtime.strict_paths import exists, is_dir
 
 
@@ -15,7 +16,7 @@ async def moved(data: Path, folder: Path) -> bool:
 
     On another disk it is copied atomically. Raises RuntimeFailure.
     """
-    if not _is_due(data, folder):
+    if not await look_at(folder, _is_due, data, folder):
         return False
     if not _renamed(data, folder):
         await _copy(data, folder)

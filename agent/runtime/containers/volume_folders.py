@@ -1,10 +1,59 @@
-"""Creates the folders that hold the data of volumes."""
+"""Creates the folders that hold the data of volumes, and looks at them outside of the event loop:
+they may be on a file server that hangs."""
 
+from collections.abc import Callable, Collection
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
+from typing import Any, Final, TypeVar, TypeVarTuple, cast
 
-from agent.runtime.base import not_written
+from agent.runtime.base import RuntimeFailure, not_written
+from agent.runtime.lookups import Lookups
 from agent.runtime.strict_paths import is_dir
+
+_LOOKUPS: Final[Lookups[Any]] = Lookups()
+
+_T = TypeVar("_T")
+_Given = TypeVarTuple("_Given")
+
+
+class NoAnswer(RuntimeFailure):
+    """A folder does not answer, so it counts neither as missing nor as empty."""
+
+
+async def look_at(place: Path | str, work: Callable[[*_Given], _T], *given: *_Given) -> _T:
+    """Return or raise what *work* does, which touches *place*. Raises NoAnswer."""
+    try:
+        return cast("_T", await _LOOKUPS.result((work, repr(given)), partial(work, *given)))
+    except TimeoutError:
+        why = f"{place} does not answer: check its file server or disk"
+        raise NoAnswer(why, temporary=True) from None
+
+
+async def has_folder(root: Path | None, name: str) -> bool:
+    """Whether a volume has a folder in *root*. Raises NoAnswer."""
+    return root is not None and await look_at(root / name, is_dir, root / name)
+
+
+class PrunedVolumes:
+    """The volumes that the node had, and that the engine no longer lists."""
+
+    def __init__(self) -> None:
+        self._deleted: set[str] = set()
+
+    async def kept(self, root: Path | None, names: Collection[str]) -> set[str]:
+        """Those that still have a folder in *root*. Without an answer, all that were not seen to be
+        deleted: else their replicas could start empty on other nodes."""
+        self._deleted.intersection_update(names)
+        if root is None or not names:
+            return set()
+        with suppress(NoAnswer, OSError):
+            self._deleted = await look_at(root, _without_folder, root, sorted(names))
+        return {*names} - self._deleted
+
+
+def _without_folder(root: Path, names: Collection[str]) -> set[str]:
+    return {name for name in names if not is_dir(root / name)}
 
 
 def is_seen(mountpoint: str) -> bool:

@@ -18,6 +18,7 @@ from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.anonymous_volumes import Container
 from agent.runtime.containers.body import LABEL_OWNER
 from agent.runtime.containers.engine import Engine
+from agent.runtime.containers.volume_folders import look_at
 from agent.runtime.mount_table import mount_entries, mount_table
 from agent.runtime.strict_paths import exists, is_dir
 from orb.logs import Logger
@@ -51,11 +52,18 @@ def is_stored_by_engine(volume: Volume) -> bool:
     return (volume.get("Options") or NOT_PRUNED) == NOT_PRUNED
 
 
-def check_folder(volume: Volume) -> None:
+async def check_place(volume: Volume) -> None:
+    """Raise RuntimeFailure if a new container would not get the data of a volume."""
+    if is_folder_of_ours(volume):
+        await look_at(_device(volume), _check_folder, volume)
+        await look_at(_device(volume), check_not_replaced, volume)
+
+
+def _check_folder(volume: Volume) -> None:
     """Check that the disk for volumes, if there is a separate one, is mounted. Raises
     RuntimeFailure."""
     folder = _device(volume)
-    if folder.parent.name == VOLUMES_FOLDER and not is_dir(folder):
+    if not is_dir(folder):
         name = volume["Name"]
         raise RuntimeFailure(
             f"the data of the volume {name} is not at {folder}: is its disk mounted? If it was "
@@ -85,12 +93,33 @@ def check_not_replaced(volume: Volume, table: Callable[[], str] = mount_table) -
             )
 
 
-def hides(volume: Volume, folder: Path) -> bool:
+async def hides(volume: Volume, folder: Path) -> bool:
     """Whether the engine stores the volume itself, and it is empty, although *folder* has data.
-    After a prune, `docker run -v NAME:/data` creates such a volume, as backups do."""
+    After a prune, `docker run -v NAME:/data` creates such a volume, as backups do. Raises
+    RuntimeFailure."""
+    if not is_stored_by_engine(volume):
+        return False
+    own = Path(volume["Mountpoint"])
     return (
-        is_stored_by_engine(volume) and has_files(folder) and _is_empty(Path(volume["Mountpoint"]))
+        await look_at(own, _is_empty, own)  # first: local data must not wait for a file server
+        and await look_at(folder, has_files, folder)
+        and await look_at(own, _is_empty, own)  # it may have been filled meanwhile
     )
+
+
+async def remove_empty(engine: Engine, name: str, folder: Path) -> None:
+    """Remove a volume that hides the data in *folder*. Raises RuntimeFailure."""
+    api = await engine.connect()
+    log.warning("an empty volume hides data: it is removed", volume=name, data=folder)
+    try:
+        await engine.change(api.remove_volume, name)
+    except docker.errors.NotFound:
+        pass
+    except RuntimeFailure as failure:
+        raise RuntimeFailure(
+            f"an empty volume {name} hides the data in {folder}, and cannot be removed: {failure}",
+            temporary=True,
+        ) from failure
 
 
 def is_folder_of_ours(volume: Volume) -> bool:
@@ -103,9 +132,11 @@ async def past_users(
 ) -> Sequence[Container] | None:
     """The ended containers of a volume that leads to the former place of the engine's data although
     the copy in *folder* is the newest; else None. Raises RuntimeFailure."""
-    former = _former_place(volume, folder)
-    copied_at = None if former is None else _copied_at(folder, former)
-    if former is None or copied_at is None:
+    former = await _former_place(volume, folder)
+    if former is None:
+        return None
+    copied_at = await look_at(f"{folder} or {former}", _copied_at, folder, former)
+    if copied_at is None:
         return None
     api, filters = await engine.connect(), {"volume": volume["Name"]}
     users: Sequence[Container] = await engine.read(api.containers, all=True, filters=filters)
@@ -116,7 +147,7 @@ async def past_users(
         and _seconds(each["State"]["FinishedAt"]) < copied_at
         for each in seen
     )
-    return users if is_unused and (users or not is_dir(former)) else None
+    return users if is_unused and (users or not await look_at(former, is_dir, former)) else None
 
 
 async def left_behind(
@@ -128,8 +159,8 @@ async def left_behind(
         return ""
     for volume in volumes:
         folder = root / volume["Name"]
-        former = _former_place(volume, folder)
-        if former is None or not is_dir(former):
+        former = await _former_place(volume, folder)
+        if former is None or not await look_at(former, is_dir, former):
             continue
         with contextlib.suppress(docker.errors.NotFound):  # a container has just been removed
             if await past_users(engine, volume, folder, owner) is None:
@@ -141,14 +172,17 @@ async def left_behind(
     return ""
 
 
-def _former_place(volume: Volume, folder: Path) -> Path | None:
+async def _former_place(volume: Volume, folder: Path) -> Path | None:
     """The folder to which a volume leads if the engine's data was there before; None: it leads to
     *folder*, where it belongs, or is none of ours."""
     former = _device(volume)
     if former.parent.name != VOLUMES_FOLDER or former == folder:
         return None
-    is_same = is_dir(former) and is_dir(folder) and former.samefile(folder)  # by a link
-    return None if is_same else former
+    return None if await look_at(f"{folder} or {former}", _is_same, folder, former) else former
+
+
+def _is_same(folder: Path, former: Path) -> bool:
+    return is_dir(former) and is_dir(folder) and former.samefile(folder)  # by a link
 
 
 def _copied_at(folder: Path, former: Path) -> float | None:

@@ -9,6 +9,7 @@ created again on the same folder.
 import asyncio
 import os
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from shlex import quote
@@ -39,23 +40,29 @@ from agent.runtime.containers.mounts import OwnVolumes
 from agent.runtime.containers.moving import moved
 from agent.runtime.containers.plugin_volumes import with_folders_only_here
 from agent.runtime.containers.replica_containers import containers_of
-from agent.runtime.containers.volume_folders import is_made, is_seen
+from agent.runtime.containers.volume_folders import (
+    NoAnswer,
+    PrunedVolumes,
+    has_folder,
+    is_made,
+    is_seen,
+    look_at,
+)
 from agent.runtime.containers.volume_list import all_volumes
 from agent.runtime.containers.volume_options import with_fitting_volumes
 from agent.runtime.containers.volume_places import (
     SHARED,
     Volume,
-    check_folder,
-    check_not_replaced,
+    check_place,
     create_in_engine,
     hides,
     is_folder_of_ours,
     left_behind,
     past_users,
+    remove_empty,
 )
 from agent.runtime.data_disks import NOTES, DataDisks
 from agent.runtime.former_volumes import NOT_HERE, FormerVolumes
-from agent.runtime.strict_paths import is_dir
 from orb.ids import AppKey, ReplicaKey
 from orb.logs import Logger
 from orb.spec import MountKind, VolumeSpec
@@ -88,6 +95,7 @@ class Volumes:
         self._choosing: dict[str, asyncio.Lock] = {}
         self._moving: dict[str, asyncio.Lock] = {}
         """By volume: a start and a removal may take over the same data at the same time."""
+        self._pruned = PrunedVolumes()
         self._is_apart = False
         """Whether the engine cannot access our folders."""
         self.trouble = ""
@@ -104,9 +112,10 @@ class Volumes:
         ]
         root = await self._folders()
         ours = [each for each in listed if each["Name"] in mine]
-        self.trouble = await left_behind(self._engine, ours, root, self._owner.label)
-        pruned = (name for name in self._book if name not in there)
-        kept = (self._book[name] for name in pruned if root is not None and is_dir(root / name))
+        with suppress(NoAnswer, OSError):  # the last warning stays
+            self.trouble = await left_behind(self._engine, ours, root, self._owner.label)
+        pruned = [name for name in self._book if name not in there]
+        kept = (self._book[name] for name in await self._pruned.kept(root, pruned))
         return sorted({*mine.values(), *kept, *(key.removeprefix(SHARED) for key in shared)})
 
     async def have(self, assignment: Assignment) -> Assignment:
@@ -214,26 +223,27 @@ class Volumes:
     async def _have(self, name: str, labels: Mapping[str, str]) -> None:
         found, root = await self._inspect(name), await self._folders()
         if root is not None and (not found or is_folder_of_ours(found)):
-            self._disks.check_volume(root / name, root.parent)
-        if found and root is not None and hides(found, root / name):
-            await self._remove_empty(name, root / name)
+            await look_at(root / name, self._disks.check_volume, root / name, root.parent)
+        if found and root is not None and await hides(found, root / name):
+            await remove_empty(self._engine, name, root / name)
             found = None
         elif found and root is not None and await self._has_moved(found, root / name):
             found = None
         former = former_names(self._book, self._owner, labels[LABEL_VOLUME], root, name)
-        former.check_moved(found)
+        await former.check_moved(found)
         if found:
             if root is not None:  # else only the engine knows the volumes
-                check_folder(found)
-                check_not_replaced(found)
+                await check_place(found)
         else:
-            if root is None or not is_dir(root / name):
-                self._check_new(name, labels[LABEL_VOLUME], root, former)
+            if not await has_folder(root, name):
+                await self._check_new(name, labels[LABEL_VOLUME], root, former)
             if root is None or not await self._bound(name, root, labels):
                 await create_in_engine(self._engine, name, labels)
         self._remember({name: self._book.get(name, labels[LABEL_VOLUME])})
 
-    def _check_new(self, name: str, full: str, root: Path | None, former: FormerNames) -> None:
+    async def _check_new(
+        self, name: str, full: str, root: Path | None, former: FormerNames
+    ) -> None:
         """Raise RuntimeFailure if the node had this volume, whose data is not here."""
         if name in self._book or name in _read(self._file):  # a late disk brings its own book
             why = (
@@ -242,7 +252,7 @@ class Volumes:
             )
         elif self._file is not None and full in FormerVolumes(self._file.parent).names():
             why = NOT_HERE
-        elif not (why := former.why_lost()):
+        elif not (why := await former.why_lost()):
             return
         command = f"mkdir -p {quote(str(root / name))}" if root else f"docker volume create {name}"
         raise RuntimeFailure(
@@ -263,29 +273,14 @@ class Volumes:
         await self._engine.change(api.remove_volume, volume["Name"])
         return True
 
-    async def _remove_empty(self, name: str, folder: Path) -> None:
-        """Remove a volume that hides the data in *folder*. Raises RuntimeFailure."""
-        api = await self._engine.connect()
-        log.warning("an empty volume hides data: it is removed", volume=name, data=folder)
-        try:
-            await self._engine.change(api.remove_volume, name)
-        except docker.errors.NotFound:
-            pass
-        except RuntimeFailure as failure:
-            raise RuntimeFailure(
-                f"an empty volume {name} hides the data in {folder}, and cannot be removed: "
-                f"{failure}",
-                temporary=True,
-            ) from failure
-
     async def _bound(self, name: str, root: Path, labels: Mapping[str, str]) -> bool:
         """Create a volume on a folder of ours; False: the engine cannot access our folders."""
         api = await self._engine.connect()
         folder = root / name
-        is_new = is_made(folder)
+        is_new = await look_at(folder, is_made, folder)
         options = {"type": "none", "o": "bind", "device": str(folder)}
         made = await self._engine.change(api.create_volume, name, "local", options, dict(labels))
-        if is_seen(made["Mountpoint"]):
+        if await look_at(folder, is_seen, made["Mountpoint"]):
             return True
         await self._engine.change(api.remove_volume, name)
         if is_new:
@@ -385,7 +380,7 @@ class Volumes:
             return False
         log.info("takes over data without a name", replica=replica.name, folder=folder)
         async with self._moving.setdefault(name, asyncio.Lock()):
-            return await moved(Path(data), root / name) or is_dir(root / name)
+            return await moved(Path(data), root / name) or await has_folder(root, name)
 
 
 def _read(book: Path | None) -> dict[str, str]:
