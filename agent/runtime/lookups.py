@@ -19,14 +19,23 @@ class Lookups(Generic[_T]):
 
     def __init__(self) -> None:
         self._looking: dict[Hashable, asyncio.Future[_T]] = {}
+        self._deadlines: dict[Hashable, float] = {}
+
+    def is_overdue(self, key: Hashable) -> bool:
+        """Whether a lookup with this *key* still runs after its time limit."""
+        return key in self._deadlines and asyncio.get_running_loop().time() >= self._deadlines[key]
 
     async def result(self, key: Hashable, work: Callable[[], _T]) -> _T:
         """The result of *work*, or of a running lookup with the same *key*. Raises TimeoutError."""
         if key not in self._looking:
             self._looking[key] = _in_thread(work)
-            self._looking[key].add_done_callback(lambda _: self._looking.pop(key, None))
+            self._deadlines[key] = asyncio.get_running_loop().time() + SECONDS_MAX
+            self._looking[key].add_done_callback(lambda _: self._forget(key))
         async with asyncio.timeout(SECONDS_MAX):
             return await asyncio.shield(self._looking[key])
+
+    def _forget(self, key: Hashable) -> None:
+        del self._looking[key], self._deadlines[key]
 
 
 def _in_thread(work: Callable[[], _T]) -> asyncio.Future[_T]:

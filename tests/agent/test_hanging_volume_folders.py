@@ -1,5 +1,6 @@
 """A file server at `orb-volumes` that hangs holds up only the tasks with data there."""
 
+import asyncio
 import os
 import threading
 from asyncio import run
@@ -10,10 +11,13 @@ from typing import Any
 
 import pytest
 
+from agent.runtime import lookups
 from agent.runtime.base import RuntimeFailure
+from agent.runtime.containers.volume_folders import NoAnswer, look_at
 from agent.runtime.containers.volumes import Volumes
 from agent.runtime.lookups import Lookups
 from orb.volumes import VOLUMES_FOLDER
+from tests import virtual_time
 from tests.agent.builders import an_assignment
 from tests.agent.test_docker_volumes import OWNER, Left, Pruned, Relocated
 from tests.factories import a_task_spec, a_volume
@@ -91,3 +95,20 @@ def test_a_pruned_volume_is_reported_until_it_is_seen_to_be_deleted(
             told.append(run(volumes.here()))
 
     assert told == [["a.b.gone", "a.b.kept"], ["a.b.kept"], ["a.b.kept"]]
+
+
+def test_only_the_first_try_waits_for_a_folder(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def story() -> None:
+        loop = asyncio.get_running_loop()
+        answer = loop.create_future()
+        monkeypatch.setattr(lookups, "_in_thread", lambda _: answer)
+        for _ in range(3):
+            with pytest.raises(NoAnswer):
+                await look_at("/nas", str)
+        assert loop.time() == lookups.SECONDS_MAX
+
+        answer.set_result("rows")
+        await asyncio.sleep(1)
+        assert await look_at("/nas", str) == "rows"
+
+    virtual_time.run(story())

@@ -23,11 +23,11 @@ class NoAnswer(RuntimeFailure):
 
 async def look_at(place: Path | str, work: Callable[[*_Given], _T], *given: *_Given) -> _T:
     """Return or raise what *work* does, which touches *place*. Raises NoAnswer."""
-    try:
-        return cast("_T", await _LOOKUPS.result((work, repr(given)), partial(work, *given)))
-    except TimeoutError:
-        why = f"{place} does not answer: check its file server or disk"
-        raise NoAnswer(why, temporary=True) from None
+    key = (work, repr(given))
+    if not _LOOKUPS.is_overdue(key):  # a task has no message while it tries again
+        with suppress(TimeoutError):
+            return cast("_T", await _LOOKUPS.result(key, partial(work, *given)))
+    raise NoAnswer(f"{place} does not answer: check its file server or disk", temporary=True)
 
 
 async def has_folder(root: Path | None, name: str) -> bool:
