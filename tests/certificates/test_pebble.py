@@ -6,6 +6,8 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
+import pytest
+
 from controlplane.certificates.acme import Acme, Binding
 from controlplane.certificates.web import Outside, SystemWeb, off_the_loop
 from orb import pem
@@ -77,6 +79,7 @@ async def nothing() -> None:
     """The proxies know already."""
 
 
+@pytest.mark.slow
 async def test_pebble_issues_and_renews_also_after_it_has_lost_the_account(tmp_path: Path) -> None:
     port, http, dns, management = free_ports(4)
     names = [f"-dns01=127.0.0.1:{dns}", f"-management=127.0.0.1:{management}"]
