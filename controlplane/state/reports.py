@@ -30,6 +30,9 @@ from orb.work import MESSAGE_CHARACTERS_MAX, Report
 STOPPED_SINCE_COPY: Final = "it was stopped before the servers were restored"
 UNREADY_RULES: Final = 3
 """Since these rules, a task has the time at which it stopped being ready."""
+KILLED_RULES: Final = 3
+"""Since these rules, the event of a stop says if the task had to be killed."""
+EXIT_KILLED: Final = 137
 
 
 def report(state: State, stamp: Stamp, command: ReportTasks) -> Answer:
@@ -112,6 +115,13 @@ def _seen(task: Task, seen: Report, stamp: Stamp) -> Task:
     )
 
 
+def _why_stopped(state: State, task: Task) -> str:
+    """A killed task may have lost work, and only the event is left of a removed replica."""
+    if state.rules >= KILLED_RULES and task.exit_code == EXIT_KILLED and task.message:
+        return f"{task.stop_reason}; {task.message}"
+    return task.stop_reason
+
+
 def _record(state: State, stamp: Stamp, before: Task, task: Task) -> None:
     """Store events for ended tasks, and for running ones that are not ready."""
     if task.state is before.state and task.ready == before.ready:
@@ -121,7 +131,7 @@ def _record(state: State, stamp: Stamp, before: Task, task: Task) -> None:
         kind, what = "task.failed", f"failed {where}{message}"
     elif task.state is TaskState.STOPPED:
         wished = task.desired is Desired.STOP
-        why = f": {task.stop_reason}" if wished and task.stop_reason else message
+        why = f": {_why_stopped(state, task)}" if wished and task.stop_reason else message
         kind, what = "task.stopped", f"{'stopped' if wished else 'has completed'} {where}{why}"
     elif task.state is TaskState.RUNNING and task.wanted and task.message:
         how = "not ready any more" if before.ready else "runs and is not ready yet"

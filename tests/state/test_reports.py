@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+import pytest
+
 from controlplane.state import invariants
 from controlplane.state.apply import apply
 from controlplane.state.commands import Answer, Applied, Entry, LoseTasks, Refused, ReportTasks
@@ -223,3 +225,15 @@ def test_a_task_that_has_obeyed_an_unknown_order_to_stop_has_not_completed() -> 
     ended = Report(task=TaskId(1), state=TaskState.STOPPED, unseen=True, told_to_stop=True)
     report(state, ended, replace(ended, task=known.id))
     assert [task.state for task in state.tasks.values()] == [TaskState.LOST, TaskState.STOPPED]
+
+
+@pytest.mark.parametrize(
+    ("rules", "code", "message", "more"),
+    [(3, 137, "killed", "; killed"), (3, 137, "", ""), (3, 0, "other", ""), (2, 137, "killed", "")],
+)
+def test_the_event_of_a_stop_says_that_the_task_was_killed(rules, code, message, more):
+    task = a_task(1, node="n1", desired=Desired.STOP, stop_reason="scaled to 0")
+    state = a_state_with(a_service(), task)
+    state.rules = rules
+    report(state, replace(a_report(1), state=TaskState.STOPPED, exit_code=code, message=message))
+    assert [one.message for one in state.events] == [f"web/1 stopped on n1: scaled to 0{more}"]
