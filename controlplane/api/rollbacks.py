@@ -3,9 +3,8 @@
 from controlplane.api.look import option_for
 from controlplane.api.nodes import listed
 from controlplane.api.spared_databases import spared_by
-from controlplane.state.former_revisions import data_of
-from controlplane.state.removed_work import note_of_rollback, would_repeat
-from controlplane.state.rollback_notes import note_on_stopped, stopped_since
+from controlplane.state.removed_work import note_of_rollback
+from controlplane.state.rollback_notes import is_safe_to_start, note_on_stopped, stopped_since
 from controlplane.state.tables import Release, State
 
 
@@ -25,8 +24,7 @@ def _how_to_start(state: State, then: Release, back: Release, option: str) -> st
     """Suggests nothing that could repeat work, or write to data that another service now has."""
     names = stopped_since(then.spec, back.spec)
     for one in then.spec.services:
-        is_plain = one.name in names and one.replicas and not data_of(one.task)
-        if is_plain and not would_repeat(state, then, one.name):
+        if one.name in names and one.replicas and is_safe_to_start(state, back, one.name):
             scale = f"orbctl scale {back.app.app}.{one.name}={one.replicas}{option}"
             return f" (`{scale}` starts {one.name} again)"
     return ""

@@ -3,9 +3,9 @@
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from controlplane.state import counts
-from controlplane.state.former_revisions import is_off
-from controlplane.state.removed_work import NAMES_MAX
+from controlplane.state import counts, diffs
+from controlplane.state.former_revisions import data_of, is_off
+from controlplane.state.removed_work import NAMES_MAX, would_repeat
 from controlplane.state.restored import at_risk, good_before
 from controlplane.state.tables import Release, State
 from orb.lifecycle import ReleaseStatus
@@ -36,11 +36,21 @@ def note_on_upgraded(state: State, good: Release | None, now: Release) -> str:
     names = sorted(at_risk(state, now, good.spec) & _servers(now.spec))
     if not names:
         return ""
+    old, new = ({one.name: {*data_of(one.task)} for one in it.spec.services} for it in (good, now))
+    has_data = all(name in old and new[name] <= old[name] for name in names)
+    undo = f", or `undo` to release {good.number} if that can still read the data"
     return (
-        f"; the new version of {_listed(names)} is not rolled back, even if it stays down, because "
-        f"it may have changed its data: apply a corrected version, or `undo` to release "
-        f"{good.number} if that can still read the data"
+        f"; the new version of {_listed(names)} may have changed its data, so it stays even if it "
+        "is down, unless a later release or `scale` fails: apply a corrected version"
+        f"{undo if has_data else ''}"
     )
+
+
+def is_safe_to_start(state: State, then: Release, name: str) -> bool:
+    """Whether the service, as it was *then*, can neither repeat work nor write to data that another
+    service now has."""
+    task = diffs.by_name(then.spec)[name].task
+    return not (data_of(task) or task.container.volumes_from or would_repeat(state, then, name))
 
 
 def warnings_of_scale(state: State, before: Release, scaled: AppSpec) -> Iterator[str]:
@@ -51,12 +61,15 @@ def warnings_of_scale(state: State, before: Release, scaled: AppSpec) -> Iterato
     if (good := good_before(state, before)) is None:
         return
     ran, gains = _servers(good.spec), counts.changes(before.spec, scaled)
-    stopped = _listed([name for name in stopped_since(before.spec, scaled) if name in ran])
+    stopped = [name for name in stopped_since(before.spec, scaled) if name in ran]
     new = _listed(sorted(name for name in _servers(scaled) - ran if gains.get(name, 0) <= 0))
     if stopped and new:
+        old = _listed(stopped)
+        is_safe = all(is_safe_to_start(state, before, name) for name in stopped)
+        advice = f"; if one of them must serve, scale {old} up again until it is done"
         yield (
-            f"warning: the release of {new} is not done, and a rollback would leave {stopped} at 0 "
-            f"replicas; if one of them must serve, scale {stopped} up again until it is done"
+            f"warning: the release of {new} is not done, and a rollback may leave {old} at 0 "
+            f"replicas{advice if is_safe else ''}"
         )
 
 

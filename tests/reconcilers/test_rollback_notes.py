@@ -9,7 +9,7 @@ from controlplane.api.rollouts import under_way
 from controlplane.state.commands import ScaleService, UndoRelease
 from orb.ids import ServiceKey
 from orb.lifecycle import Availability, ReleaseStatus, TaskState
-from orb.spec import Dependency
+from orb.spec import Dependency, RestartCondition
 from orb.work import Report
 from tests.api.looks import a_look
 from tests.factories import a_service_spec
@@ -17,15 +17,13 @@ from tests.reconcilers.rejoin_histories import SHOP
 from tests.reconcilers.test_joiners import a_cluster
 from tests.reconcilers.test_rollback_with_dependencies import Shop, server
 
-UPGRADED = (
-    "; the new version of db is not rolled back, even if it stays down, because it may have "
-    "changed its data: apply a corrected version, or `undo` to release 1 if that can still read "
-    "the data"
+STAYS = (
+    "; the new version of db may have changed its data, so it stays even if it is down, unless a "
+    "later release or `scale` fails: apply a corrected version"
 )
-EARLY = (
-    "warning: the release of green is not done, and a rollback would leave blue at 0 replicas; if "
-    "one of them must serve, scale blue up again until it is done"
-)
+UPGRADED = f"{STAYS}, or `undo` to release 1 if that can still read the data"
+MAY_LEAVE = "warning: the release of green is not done, and a rollback may leave blue at 0 replicas"
+EARLY = f"{MAY_LEAVE}; if one of them must serve, scale blue up again until it is done"
 LATE = "no progress within the deadline"
 ONLY, READY = "(only n1 has tried this version)", "(this version is ready on n1, so check n2)"
 
@@ -60,11 +58,36 @@ def test_the_failure_of_a_client_names_the_database_that_stays_down(rules, note)
 def test_a_service_that_stops_too_early_is_named_before_and_after_the_rollback(data, how):
     blue = server(f"blue:{data}:2", "1")
     shop = Shop().apply(blue).apply(blue, server("green::2", "hangs"))
-    assert scale_blue(shop, 0) == [EARLY]
+    assert scale_blue(shop, 0) == [MAY_LEAVE if data else EARLY]
     back = "shop: release 4 returned to release 1 because release 3 failed"
     assert status(shop.play(["wait"])) == [f"{back}; the rollback leaves blue at 0 replicas{how}"]
     scale_blue(shop, 2)
     assert (status(shop.play(["wait"])), shop.serving()) == ([], {"blue": "1"})
+
+
+@pytest.mark.parametrize("before", [(), (server("db:y:1", "1"),)])
+def test_no_undo_is_suggested_to_a_release_without_the_data(before):
+    api = server("api::1", "1", Dependency(service="cache", restart=True))
+    shop = Shop().apply(api, server("cache::1", "1"), *before)
+    shop.broken = ("api", 2)
+    shop.apply(api, server("cache::1", "2"), server("db:x:1", "1"))
+    why = "shop: release 2 has failed: api/1 failed 3 times, last on n1: exit code 1"
+    assert status(shop) == [why + STAYS]
+
+
+def test_no_start_is_suggested_on_the_data_of_the_successor():
+    blue = server("blue:x:1", "1")
+    shop = Shop().apply(blue).apply(blue, server("green:x:1", "hangs"))
+    assert scale_blue(shop, 0) == [MAY_LEAVE]
+
+
+def test_no_start_is_suggested_for_completed_work():
+    blue = server("blue::1", "1")
+    blue = replace(blue, restart=replace(blue.restart, condition=RestartCondition.NONE))
+    shop = Shop().apply(blue)
+    shop.toy.behaviour = lambda task: Report(task=task.id, state=TaskState.STOPPED, exit_code=0)
+    shop.toy.run(5, 1_000)
+    assert scale_blue(shop.apply(blue, server("green::1", "hangs")), 0) == [MAY_LEAVE]
 
 
 def test_the_advice_of_that_warning_works():
