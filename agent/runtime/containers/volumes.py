@@ -93,6 +93,7 @@ class Volumes:
         self._names: dict[str, str] = {}
         """The engine's name by the full name of a volume, for volumes in use."""
         self._choosing: dict[str, asyncio.Lock] = {}
+        self._preparing: dict[str, asyncio.Lock] = {}
         self._moving: dict[str, asyncio.Lock] = {}
         """By volume: a start and a removal may take over the same data at the same time."""
         self._pruned = PrunedVolumes()
@@ -221,6 +222,11 @@ class Volumes:
             raise RuntimeFailure(why, path_missing=True)
 
     async def _have(self, name: str, labels: Mapping[str, str]) -> None:
+        """One task at a time: a second could remove the volume that the first has just created."""
+        async with self._preparing.setdefault(name, asyncio.Lock()):
+            await self._prepare(name, labels)
+
+    async def _prepare(self, name: str, labels: Mapping[str, str]) -> None:
         found, root = await self._inspect(name), await self._folders()
         if root is not None and (not found or is_folder_of_ours(found)):
             await look_at(root / name, self._disks.check_volume, root / name, root.parent)
