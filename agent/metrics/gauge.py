@@ -23,6 +23,8 @@ from orb.metrics import MetricsReport
 TASKS_AT_ONCE: Final = 50
 PAUSE_MS: Final = 20
 """The pause after each batch of tasks."""
+ASK_SECONDS_MAX: Final = 2.0
+"""How long a reading waits for an engine whose folders are known."""
 BLIND_MAX: Final = 3
 """Readings in a row without any figure for running tasks, after which the log reports it."""
 
@@ -96,8 +98,9 @@ class KernelGauge:
         self._reads += 1
         is_due = not self._folders or self._reads % ROOT_EVERY_READS == 0
         if is_due and self._images is not None:
-            with suppress(RuntimeFailure):
-                self._folders = await self._images.folders()
+            with suppress(RuntimeFailure, TimeoutError):
+                async with asyncio.timeout(ASK_SECONDS_MAX if self._folders else None):
+                    self._folders = await self._images.folders()
         return self._folders
 
     def _note(self, running: int, measured: int) -> None:

@@ -1,5 +1,6 @@
 """Separate disks of volumes are watched, also while the engine has not mounted the volumes."""
 
+import asyncio
 import os
 from pathlib import Path
 from unittest.mock import AsyncMock, Mock
@@ -86,3 +87,15 @@ async def test_the_gauge_follows_an_engine_that_moves():
 
     measured = [call.args[0][1] for call in node.read.call_args_list]
     assert measured == ["/old"] * (2 * ROOT_EVERY_READS - 1) + ["/new"]
+
+
+async def test_the_gauge_does_not_wait_for_an_engine_that_hangs(monkeypatch):
+    monkeypatch.setattr("agent.metrics.gauge.ASK_SECONDS_MAX", 0)
+    clock, images, node = SystemClock(), Mock(folders=AsyncMock(return_value=("/a", "/a"))), Mock()
+    gauge = KernelGauge(TaskReader(clock), node, Path("/agent"), images, clock)
+
+    for _ in range(ROOT_EVERY_READS):
+        await gauge.read([])
+        images.folders = asyncio.Event().wait
+
+    assert [call.args[0][1] for call in node.read.call_args_list] == ["/a"] * ROOT_EVERY_READS
