@@ -2,14 +2,19 @@
 
 import asyncio
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+import pytest
+
+from agent.runtime.containers.volume_turns import VolumeTurns
 from agent.runtime.containers.volumes import Volumes
 from orb.volumes import VOLUMES_FOLDER
 from tests.agent.builders import an_assignment
 from tests.agent.test_docker_volumes import OWNER, Pruned
 from tests.factories import a_task_spec, a_volume
+from tests.virtual_time import run
 
 
 class Recording(Pruned):
@@ -36,3 +41,28 @@ def test_only_one_replaces_an_empty_volume_that_hides_data(tmp_path: Path) -> No
     asyncio.run(story())
 
     assert engine.changes == ("remove_volume", "create_volume")
+
+
+@pytest.mark.parametrize(
+    ("takes", "cancelled_at", "begins"),
+    [(2, None, [0, 2, 3, 0]), (60, None, [0, 10, 10, 0]), (60, 4, [0, 4, 5, 0])],
+)
+def test_containers_of_one_volume_are_created_in_turn_unless_the_first_hangs(
+    takes: int, cancelled_at: int | None, begins: list[int]
+) -> None:
+    turns = VolumeTurns(OWNER)
+
+    async def create(*volumes: str, seconds: int = 1, limit: int | None = None) -> float:
+        task = an_assignment(spec=a_task_spec(mounts=tuple(map(a_volume, volumes))))
+        began = -1.0
+        with suppress(TimeoutError):
+            async with asyncio.timeout(limit), turns.turn(task):
+                began = asyncio.get_running_loop().time()
+                await asyncio.sleep(seconds)
+        return began
+
+    async def story() -> list[float]:
+        first = create("a", "b", seconds=takes, limit=cancelled_at)
+        return [*await asyncio.gather(first, create("b", "a"), create("a"), create("c"))]
+
+    assert run(story()) == begins

@@ -60,6 +60,7 @@ from agent.runtime.containers.taken_ports import Adjust, past_taken_ports
 from agent.runtime.containers.task_slice import define_slice, in_slice
 from agent.runtime.containers.tasks import ENDED, Callers, TaskContainers, asking
 from agent.runtime.containers.unconnected_networks import UnconnectedNetworks
+from agent.runtime.containers.volume_turns import VolumeTurns
 from agent.runtime.containers.volumes import Volumes
 from agent.runtime.docker_endpoints import networks_of
 from agent.runtime.docker_inspections import Inspections
@@ -105,6 +106,7 @@ class DockerRuntime:
         self._images = Images(self._engine)
         self.images: ImageStore = self._images
         self._volumes = Volumes(self._engine, owner, places.volumes if places else None)
+        self._turns = VolumeTurns(owner)
         self._reach, self._writers = HiddenReach(), OtherWriters(self._engine, owner, self._images)
         self._postgres, self._conflicts = PostgresFolders(self._engine), PostgresConflicts()
         self._containers = TaskContainers(self._engine, owner, self._images)
@@ -156,7 +158,11 @@ class DockerRuntime:
         async with self._networks.attached(assignment, by_node=by_node) as networks:
             if resolver and lead_to_node(assignment.spec.container, networks):
                 assignment = asking(assignment, resolver, await asyncio.to_thread(inherited_dns))
-            identity = found["Id"] if found else await self._create(assignment, networks, adjust)
+            if found:
+                identity = found["Id"]
+            else:
+                async with self._turns.turn(assignment):
+                    identity = await self._create(assignment, networks, adjust)
             if why := await self._containers.objection(identity, assignment):
                 await self._removals.discard(identity, assignment.task)
                 raise RuntimeFailure(why, temporary=True)
