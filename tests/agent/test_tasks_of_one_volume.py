@@ -6,13 +6,14 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+import docker.errors
 import pytest
 
 from agent.runtime.containers.volume_turns import VolumeTurns
 from agent.runtime.containers.volumes import Volumes
 from orb.volumes import VOLUMES_FOLDER
 from tests.agent.builders import an_assignment
-from tests.agent.test_docker_volumes import OWNER, Pruned
+from tests.agent.test_docker_volumes import OWNER, Pruned, Relocated
 from tests.factories import a_task_spec, a_volume
 from tests.virtual_time import run
 
@@ -66,3 +67,26 @@ def test_containers_of_one_volume_are_created_in_turn_unless_the_first_hangs(
         return [*await asyncio.gather(first, create("b", "a"), create("a"), create("c"))]
 
     assert run(story()) == begins
+
+
+class RemovedMeanwhile(Relocated):
+    """The ended container goes with its own task."""
+
+    async def change(self, call: Callable[..., Any], *given: Any, **more: Any) -> Any:
+        answer = await super().change(call, *given, **more)
+        if call.__name__ == "remove_container":
+            raise docker.errors.NotFound("no such container")
+        return answer
+
+
+def test_a_volume_follows_its_data_while_its_last_task_is_removed(tmp_path: Path) -> None:
+    name = OWNER.volume("default", "shop", "data")
+    former, new = (tmp_path / disk / VOLUMES_FOLDER for disk in ("old", "new"))
+    for root in (former, new):
+        (root / name / "rows").mkdir(parents=True)
+    engine = RemovedMeanwhile(new.parent, former, ended_at=0)
+    task = an_assignment(spec=a_task_spec(mounts=(a_volume(),)))
+
+    asyncio.run(Volumes(engine, OWNER, tmp_path / "volumes.json").have(task))
+
+    assert engine.there == {name: new / name}

@@ -275,7 +275,8 @@ class Volumes:
         api = await self._engine.connect()
         for container in users:  # the engine keeps a volume as long as an ended container has it
             await self.rescue(container)
-            await self._engine.change(api.remove_container, container["Id"])
+            with suppress(docker.errors.NotFound):  # its task may be removed at the same time
+                await self._engine.change(api.remove_container, container["Id"])
         await self._engine.change(api.remove_volume, volume["Name"])
         return True
 
