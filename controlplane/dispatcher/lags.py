@@ -12,6 +12,7 @@ from typing import Final, Protocol
 
 from controlplane.dispatcher.relays import ExecRelay
 from controlplane.reconcilers.replica_tasks import is_over, place
+from controlplane.state.last_tasks import has_completed_work
 from controlplane.state.own_commands import Happened
 from controlplane.state.tables import State, Task
 from orb.autoscale import Lag
@@ -19,7 +20,7 @@ from orb.clock import Clock
 from orb.errors import Conflict, OrbError
 from orb.ids import NodeName, ServiceKey
 from orb.passwords import discreet
-from orb.spec import REPLICAS_MAX
+from orb.spec import REPLICAS_MAX, ServiceSpec
 from orb.v1 import agent_pb2 as pb
 
 EVERY_S: Final = 10.0
@@ -43,6 +44,10 @@ follows redirects (`-L`) and takes brackets as they are (`-g`)."""
 _TOO_OLD: Final = ("sh", "-c", "echo 'the agent of this node is too old to ask Kafka' >&2; exit 1")
 """What an agent without support for Kafka runs instead."""
 _ALL_ENDED: Final = "all replicas have ended for good; a worker needs `restart: always`"
+_NO_ATTEMPTS: Final = (
+    "all replicas have ended, and {replica} has used up its `max_attempts`: "
+    "correct the cause, then `orbctl restart` the service"
+)
 
 Waiting = Callable[[ServiceKey, float | None, int | None], None]
 """Receives the amount of waiting work (None if unknown), and the number of replicas beyond which
@@ -101,7 +106,7 @@ class Lags:
         if task is None or task.node is None:
             self._waiting(key, None, None)
             if (ended := self._last_for_good(key)) is not None:
-                self._fails(key, ended, lag, _ALL_ENDED)
+                self._fails(key, ended, lag, _why_ended(self._state.services[key].spec, ended))
             elif key in self._failing:  # its replicas are starting, which is reported elsewhere
                 self._failing[key] = (1, "")  # no second event if the next replica fails too
             return
@@ -196,6 +201,13 @@ class Lags:
                 if len(output) > OUTPUT_BYTES_MAX:
                     raise Conflict(f"the command says more than {OUTPUT_BYTES_MAX} bytes")
         raise Conflict("the command did not finish")
+
+
+def _why_ended(spec: ServiceSpec, task: Task) -> str:
+    """A service that autoscales restarts after failures, so only the limit makes one final."""
+    if has_completed_work(spec, task):
+        return _ALL_ENDED
+    return _NO_ATTEMPTS.format(replica=task.replica.name)
 
 
 def _reason(said: bytes) -> str:

@@ -18,7 +18,7 @@ from orb.ids import NodeName, ServiceKey
 from orb.lifecycle import TaskState
 from orb.spec import RestartCondition
 from orb.v1 import agent_pb2 as pb
-from tests.factories import a_service, a_service_key, a_state_with, a_task
+from tests.factories import NOW, a_replica, a_service, a_service_key, a_state_with, a_task
 from tests.virtual_time import LoopClock, run
 
 if TYPE_CHECKING:
@@ -319,3 +319,32 @@ def test_a_queue_whose_workers_have_all_completed_is_a_problem(
         "replicas have ended for good; a worker needs `restart: always`"
     )
     assert lags.problems == ({WEB: why} if is_problem else {})
+
+
+@pytest.mark.parametrize(
+    ("condition", "end", "code"),
+    [
+        (RestartCondition.ON_FAILURE, TaskState.FAILED, 1),
+        (RestartCondition.ANY, TaskState.FAILED, 1),
+        (RestartCondition.ANY, TaskState.STOPPED, 0),
+    ],
+)
+def test_workers_without_further_attempts_are_not_told_to_restart_always(
+    condition: RestartCondition, end: TaskState, code: int
+) -> None:
+    service = a_service(replicas=1)
+    restart = replace(service.spec.restart, condition=condition, attempts_max=1)
+    spec = replace(service.spec, restart=restart, autoscale=Autoscale(most=9, lag=COMMAND))
+    task = replace(a_task(node="n1", ready=False), state=end, exit_code=code)
+    replica = replace(a_replica(), failures=(NOW, NOW))
+    state = a_state_with(replace(service, spec=spec), replica, task)
+    lags = Lags(state, Containers(), LoopClock(), lambda *_: None, lambda _: None)
+    for _ in range(3):
+        run(lags.ask_all())
+
+    why = (
+        "web/1 does not report how much work waits, so autoscaling cannot follow the queue: all "
+        "replicas have ended, and web/1 has used up its `max_attempts`: correct the cause, then "
+        "`orbctl restart` the service"
+    )
+    assert lags.problems == {WEB: why}
