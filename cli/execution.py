@@ -26,7 +26,8 @@ TRIES_MAX: Final = 3
 TOO_OLD: Final = "orb: the servers are too old for -u, -w and --env"
 """An old server runs this instead of the command, and its error shows the text."""
 LOST_REMEDY: Final = (
-    "the command may still run in {replica}, or have ended halfway: check that before you repeat it"
+    "unless the error names an exit code, the command may still run in {replica}, or have ended "
+    "halfway: check that before you repeat it"
 )
 """Two migrations or restores at the same time could damage data."""
 

@@ -120,7 +120,9 @@ async def _to_person(relay: ExecRelay, task: Task, context: Context) -> None:
             case "error":
                 raise Conflict(f"the command could not be started: {message.error}")
             case "lost":
-                raise Unavailable(f"{task.node} has lost contact with the command: {message.lost}")
+                raise Unavailable(
+                    f"{task.node} has no complete result of the command: {message.lost}"
+                )
             case _:
                 continue  # an agent newer than this server
 

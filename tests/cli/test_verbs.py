@@ -281,7 +281,8 @@ def test_nobody_is_told_to_repeat_a_command_that_may_still_run(
     assert (result.exit_code, len(cluster.asked("Exec"))) == (1, 1)
     assert result.stderr == (
         "error: the connection to the agent of n1 was lost\n"
-        "  → the command may still run in web/1, or have ended halfway: "
+        "  → unless the error names an exit code, the command may still run in web/1, "
+        "or have ended halfway: "
         "check that before you repeat it\n"
     )
 

@@ -516,7 +516,10 @@ def test_a_command_that_cannot_go_on_ends_with_a_clear_error(tmp_path: Path, end
             grpc.StatusCode.FAILED_PRECONDITION,
             "the command could not be started: no such file",
         ),
-        "engine": (grpc.StatusCode.UNAVAILABLE, "n1 has lost contact with the command: no engine"),
+        "engine": (
+            grpc.StatusCode.UNAVAILABLE,
+            "n1 has no complete result of the command: no engine",
+        ),
         "lost": (grpc.StatusCode.UNAVAILABLE, "the connection to the agent of n1 was lost"),
     }
     assert serve(tmp_path, story) == expected[ending]
