@@ -221,8 +221,15 @@ def _of_node(look: Look, name: NodeName) -> Iterator[str]:
         yield "its tasks move to other nodes: it is being drained"
         jobs = (f"{task.replica.app}.{task.replica.name}" for task in awaited_jobs(look, node))
         yield from (f"the drain waits for {job} to finish" for job in jobs)
+    yield from _problems_of(look, name)
+
+
+def _problems_of(look: Look, name: NodeName) -> Iterator[str]:
+    node, usage = look.state.nodes[name], look.usage.get(name)
     if node.facts.trouble:
         yield f"it gets no new tasks: {node.facts.trouble}"
+    elif usage is not None and usage.trouble and node.status is NodeStatus.READY:
+        yield usage.trouble
     if not node.facts.proxy:
         yield f"it does not forward requests to services: {NO_PROXY}"
     if node.squeezed:
