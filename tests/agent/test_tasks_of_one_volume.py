@@ -5,10 +5,13 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import docker.errors
 import pytest
 
+from agent.runtime.base import RuntimeFailure
+from agent.runtime.containers.joined import destinations
 from agent.runtime.containers.volume_turns import VolumeTurns
 from agent.runtime.containers.volumes import Volumes
 from orb.volumes import VOLUMES_FOLDER
@@ -90,3 +93,13 @@ def test_a_volume_follows_its_data_while_its_last_task_is_removed(tmp_path: Path
     asyncio.run(Volumes(engine, OWNER, tmp_path / "volumes.json").have(task))
 
     assert engine.there == {name: new / name}
+
+
+def test_a_task_waits_for_the_mounts_of_a_container_whose_volume_is_being_filled() -> None:
+    engine = AsyncMock(read=AsyncMock(side_effect=docker.errors.NotFound("no such container")))
+
+    with pytest.raises(RuntimeFailure) as failure:
+        run(destinations(engine, ["listed"]))
+
+    why = "waiting for a container that it joins, which is being created or removed"
+    assert (str(failure.value), failure.value.temporary) == (why, True)

@@ -3,6 +3,8 @@
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, cast
 
+import docker.errors
+
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.tasks import TaskContainers
@@ -88,5 +90,9 @@ def _from(text: str, ids: Mapping[str, str]) -> str:
 async def destinations(engine: Engine, containers: Iterable[str]) -> Sequence[str]:
     """The mount points of volumes and folders in these containers. Raises RuntimeFailure."""
     api = await engine.connect()
-    shown = [await engine.read(api.inspect_container, each) for each in containers]
+    try:
+        shown = [await engine.read(api.inspect_container, each) for each in containers]
+    except docker.errors.NotFound as error:  # the engine lists one while it fills its volumes
+        why = "waiting for a container that it joins, which is being created or removed"
+        raise RuntimeFailure(why, temporary=True) from error
     return [str(mount["Destination"]) for each in shown for mount in each["Mounts"]]
