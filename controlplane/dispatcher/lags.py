@@ -20,7 +20,7 @@ from orb.clock import Clock
 from orb.errors import Conflict, OrbError
 from orb.ids import NodeName, ServiceKey
 from orb.passwords import discreet
-from orb.spec import REPLICAS_MAX, ServiceSpec
+from orb.spec import REPLICAS_MAX, RestartCondition, ServiceSpec
 from orb.v1 import agent_pb2 as pb
 
 EVERY_S: Final = 10.0
@@ -204,8 +204,9 @@ class Lags:
 
 
 def _why_ended(spec: ServiceSpec, task: Task) -> str:
-    """A service that autoscales restarts after failures, so only the limit makes one final."""
-    if has_completed_work(spec, task):
+    """The limit is the cause only if the policy has one, and would else restart the task."""
+    has_limit = spec.restart.attempts_max and spec.restart.condition is not RestartCondition.NONE
+    if not has_limit or has_completed_work(spec, task):
         return _ALL_ENDED
     return _NO_ATTEMPTS.format(replica=task.replica.name)
 

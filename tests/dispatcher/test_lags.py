@@ -16,7 +16,7 @@ from orb.autoscale import Autoscale, Lag
 from orb.errors import Conflict
 from orb.ids import NodeName, ServiceKey
 from orb.lifecycle import TaskState
-from orb.spec import RestartCondition
+from orb.spec import RestartCondition, RestartPolicy
 from orb.v1 import agent_pb2 as pb
 from tests.factories import NOW, a_replica, a_service, a_service_key, a_state_with, a_task
 from tests.virtual_time import LoopClock, run
@@ -346,5 +346,23 @@ def test_workers_without_further_attempts_are_not_told_to_restart_always(
         "web/1 does not report how much work waits, so autoscaling cannot follow the queue: all "
         "replicas have ended, and web/1 has used up its `max_attempts`: correct the cause, then "
         "`orbctl restart` the service"
+    )
+    assert lags.problems == {WEB: why}
+
+
+@pytest.mark.parametrize("attempts_max", [0, 3])
+def test_a_failed_worker_without_restarts_is_told_to_restart_always(attempts_max: int) -> None:
+    service = a_service(replicas=1)
+    restart = RestartPolicy(condition=RestartCondition.NONE, attempts_max=attempts_max)
+    spec = replace(service.spec, restart=restart, autoscale=Autoscale(most=9, lag=COMMAND))
+    task = replace(a_task(node="n1", ready=False), state=TaskState.FAILED, exit_code=1)
+    state = a_state_with(replace(service, spec=spec), task)
+    lags = Lags(state, Containers(), LoopClock(), lambda *_: None, lambda _: None)
+    for _ in range(3):
+        run(lags.ask_all())
+
+    why = (
+        "web/1 does not report how much work waits, so autoscaling cannot follow the queue: all "
+        "replicas have ended for good; a worker needs `restart: always`"
     )
     assert lags.problems == {WEB: why}
