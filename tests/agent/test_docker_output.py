@@ -140,3 +140,42 @@ def test_output_that_may_be_cut_is_no_success(seconds, after, pause, code, resul
             return str(failure).partition(" because")[0]
 
     assert run(story()) == result
+
+
+class Slow(Stalling):
+    """Needs *start* seconds to start the command, and *answer* seconds for questions about it. The
+    command pauses before its last 40 pieces; the agent never stands still."""
+
+    def __init__(self, start, answer):
+        super().__init__(seconds=0, after=0, pause=0, code=0)
+        self.start, self.answer = start, answer
+
+    def exec_create(self):
+        return {"Id": "e"}
+
+    async def open(self, *_):
+        await asyncio.sleep(self.start)
+        return self, None
+
+    async def read(self, question, identity, *command, **_):
+        await asyncio.sleep(self.answer)
+        return question() if command else question(identity)
+
+    async def readexactly(self, size):
+        if not self.rest and self.left == HELD:
+            await asyncio.sleep(5)
+        return await super().readexactly(size)
+
+
+@pytest.mark.parametrize(("start", "answer", "result"), [(0, 9, 0), (3, 0, "may be cut")])
+def test_a_slow_engine_counts_only_while_nobody_reads_the_output(start, answer, result):
+    async def story():
+        command = await Relayed.start(Slow(start, answer), "c", ["dump"], tty=False, stdin=False)
+        async for _ in command.output():
+            await asyncio.sleep(0.05)
+        try:
+            return await command.wait()
+        except RuntimeFailure:
+            return "may be cut"
+
+    assert run(story()) == result

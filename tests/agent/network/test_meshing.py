@@ -607,3 +607,14 @@ def test_routes_of_a_restarted_node_without_nft_wait_only_for_rules_that_exist(
     store = MeshStore(tmp_path, "0123456789ab")
     play(first, store)
     play(second, store, ())
+
+
+@pytest.mark.parametrize("is_missing", [False, True])
+def test_the_servers_learn_of_a_missing_conntrack(is_missing):
+    async def story(meshing, _, mesh):
+        meshing.take(said())
+        await asyncio.sleep(1)
+        mesh.kernel.lacks_conntrack = is_missing
+        assert meshing.news().lacks_conntrack is is_missing
+
+    play(story)
