@@ -265,7 +265,7 @@ class Channels:
 
     async def _why_unreached(self, leader: str) -> Unavailable:
         """The error for a leader that accepts no connection. One whose certificate has expired
-        keeps leading, because its connections to the other servers stay."""
+        may keep leading, because its connections to the other servers stay."""
         if found := await wrong_dates(self._context, leader, WHY_S):
             message = f"the leader at {leader} cannot be reached: {found.why}"
             return Unavailable(message, remedy=found.remedy)

@@ -31,6 +31,7 @@ from controlplane.config import ServerConfig, binding_key
 from controlplane.dispatcher.dispatcher import Dispatcher
 from controlplane.dispatcher.service import Agents
 from controlplane.edge import REPLY_BYTES_MAX, REQUEST_BYTES_MAX, Edge, UnreadableMessageInterceptor
+from controlplane.expired_leader import resign_if_expired, valid_heir
 from controlplane.exposition.discovery import find_with
 from controlplane.exposition.endpoint import Endpoint
 from controlplane.exposition.source import Source, send_metrics
@@ -237,6 +238,7 @@ class Server:
                         "rejected connections": self._rejected.run(),
                         "own certificate": self._certificate.run(self._clock, self._renewed),
                         "end of certificates": warn_in_time(self._credentials, self._clock),
+                        "expiry": resign_if_expired(self._heir, self._log.hand_over, self._clock),
                     }.items()
                 ]
                 await self._serve()
@@ -253,8 +255,15 @@ class Server:
 
     def _note_ends(self) -> None:
         found = ends(self._credentials)
-        self._ends.note(f"server {self._config.name}", found[self._credentials.certificate.name])
+        self._own_end = found[self._credentials.certificate.name]
+        self._ends.note(f"server {self._config.name}", self._own_end)
         self._ends.note("the cluster's CA", found[self._credentials.ca.name])
+
+    def _heir(self) -> ServerName | None:
+        """The server that must lead because the certificate of this one has expired, if any."""
+        if (now := self._clock.now()) < self._own_end:
+            return None
+        return valid_heir(self._log.status(), self._state.nodes.values(), now)
 
     def _naming(self) -> dict[str, Coroutine[None, None, None]]:
         """The tasks that name the cluster and its recovery; a server in memory has a new cluster at
