@@ -113,6 +113,14 @@ def warn_of_spared(rollback: "ReleaseView") -> None:
             f"warning: release {rollback.number} of {rollback.app} keeps "
             f"{listed([*rollback.spared])}, which release {rollback.restores} did not run{undo}"
         )
+    if rollback.upgraded:
+        undo = f"orbctl undo {rollback.app} {rollback.restores}"
+        how = f"\n  → if the old version can still read it, `{undo}` brings that back"
+        note(
+            f"warning: release {rollback.number} of {rollback.app} keeps the new version of "
+            f"{listed([*rollback.upgraded])}, which may have converted the data"
+            f"{how if rollback.current else ''}"
+        )
 
 
 def warn_of_lost_parts(known: ReleaseState) -> None:

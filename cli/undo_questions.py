@@ -125,8 +125,8 @@ def _is_new(view: "ReleaseView | EventView") -> bool:
 
 def ask_or_warn(target: Target, number: int | None, *, yes: bool, with_secrets: bool) -> None:
     """Say what the undo may do unexpectedly; ask if it names no release. Raises Declined."""
-    if stops := _stop_of_spared(target, number):
-        _say(stops, asks=number is None and not yes)
+    if effect := _effect_on_databases(target, number):
+        _say(effect, asks=number is None and not yes)
     elif target.current and target.secret and not with_secrets:
         # Without the number, it would also revert a release that the secret has interrupted.
         words = (target.app, *target.services, str(target.current.number - 1))
@@ -142,16 +142,22 @@ def ask_or_warn(target: Target, number: int | None, *, yes: bool, with_secrets: 
         _ask_if_just_undone(target, yes=yes)
 
 
-def _stop_of_spared(target: Target, number: int | None) -> str:
+def _effect_on_databases(target: Target, number: int | None) -> str:
     """What the undo does to databases that the current rollback has kept; empty if nothing."""
     back = target.current
-    if back is None or not back.spared or target.services or number not in {None, back.restores}:
+    if back is None or target.services or number not in {None, back.restores}:
         return ""
     them = "it" if len(back.spared) == 1 else "them"
-    return (
+    stops = (
         f"This stops {listed([*back.spared])}: release {back.restores} of {back.app} did not run "
         f"{them}, and the rollback has kept {them}."
     )
+    downgrades = (
+        f"This gives {listed([*back.upgraded])} the image of release {back.restores} of "
+        f"{back.app}. The rollback has kept the new one, which may have converted the data."
+    )
+    effects = {stops: back.spared, downgrades: back.upgraded}
+    return " ".join(text for text, names in effects.items() if names)
 
 
 def _ask_if_just_undone(target: Target, *, yes: bool) -> None:

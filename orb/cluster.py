@@ -262,6 +262,8 @@ class ReleaseView:
     """What it changed: `web`, `volume data`; empty also if that is not fully known."""
     spared: tuple[str, ...] = ()
     """For an automatic rollback: databases that it runs, although the restored release did not."""
+    upgraded: tuple[str, ...] = ()
+    """For an automatic rollback: databases that do not get the image of the restored release."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -73,6 +73,12 @@ def database_mounts(task: TaskSpec) -> list[Mount]:
     return [*_of_server(task, MountKind.VOLUME), *_of_server(task, MountKind.BIND)]
 
 
+def is_database_folder(task: TaskSpec, target: str) -> bool:
+    """Whether it surely has a database in an unnamed volume at *target*."""
+    container = task.container
+    return _is_of_server(container.image, "volume", target, container.environment.get("PGDATA", ""))
+
+
 def may_be_shared(mount: Mount) -> bool:
     """Whether several nodes may reach the data of a volume or a bind."""
     is_external = mount.volume is not None and mount.volume.external

@@ -8,7 +8,7 @@ from typing import Final
 
 from controlplane.api.look import Filter, Look
 from controlplane.api.replicas import number_of
-from controlplane.api.spared_databases import spared_by
+from controlplane.api.spared_databases import spared_by, upgraded_in
 from controlplane.state import counts, first_release
 from controlplane.state.events import NODES_PER_EVENT_MAX
 from controlplane.state.tables import Event, Release, Service, State
@@ -112,6 +112,7 @@ def _release_view(state: State, release: Release, *, current: bool) -> ReleaseVi
         paused_by=release.paused_by,
         failed_replica=release.failed_replica,
         spared=spared_by(state, release),
+        upgraded=upgraded_in(state, release),
     )
 
 

@@ -2,9 +2,14 @@
 
 from controlplane.api.look import option_for
 from controlplane.api.nodes import listed
-from controlplane.api.spared_databases import spared_by
+from controlplane.api.spared_databases import spared_by, upgraded_in
 from controlplane.state.removed_work import note_of_rollback
-from controlplane.state.rollback_notes import is_safe_to_start, note_on_stopped, stopped_since
+from controlplane.state.rollback_notes import (
+    is_safe_to_start,
+    note_on_kept,
+    note_on_stopped,
+    stopped_since,
+)
 from controlplane.state.tables import Release, State
 
 
@@ -15,6 +20,7 @@ def not_restored(state: State, back: Release) -> str:
         return ""
     option, spared = option_for(state, back.app.environment), listed([*spared_by(state, back)])
     kept = spared and f"; the rollback keeps {spared}, which release {then.number} did not run"
+    kept += note_on_kept(upgraded_in(state, back))
     if stopped := note_on_stopped(state, then, back.spec):
         stopped += _how_to_start(state, then, back, option)
     return kept + stopped + note_of_rollback(state, then, back.spec, option)

@@ -27,6 +27,7 @@ from controlplane.reconcilers.moving_databases import serves_alone
 from controlplane.reconcilers.moving_sidecars import stays_behind
 from controlplane.reconcilers.other_nodes import with_other_nodes
 from controlplane.reconcilers.replica_tasks import Place, has_completed, is_over
+from controlplane.reconcilers.rollbacks import rollback_for
 from controlplane.reconcilers.silent_nodes import informed_at
 from controlplane.reconcilers.split_data import why_it_cannot_join
 from controlplane.reconcilers.steps import (
@@ -123,16 +124,6 @@ def _ruling(
     )
 
 
-def _back(release: Release, service: Service, fault: Failure) -> RollBack:
-    return RollBack(
-        app=release.app,
-        number=release.number,
-        cause=fault.why,
-        failed_replica=fault.replica,
-        service=service.key.service,
-    )
-
-
 def _consequence(survey: Survey, release: Release, service: Service, fault: Failure) -> Ruling:
     """Apply the service's failure action; without an earlier good release, only report it."""
     action, fault = service.spec.update.failure_action, with_other_nodes(survey, service, fault)
@@ -143,7 +134,7 @@ def _consequence(survey: Survey, release: Release, service: Service, fault: Fail
     is_back = release.automatic and is_restored(survey.state, release, service.key.service)
     if action is FailureAction.CONTINUE and not is_back:
         return _ruling(release, ReleaseStatus.FAILED, fault)
-    return unless_it_loses_one(survey, release, _back(release, service, fault))
+    return unless_it_loses_one(survey, release, rollback_for(survey, release, service, fault))
 
 
 def _held_up_by(survey: Survey, stuck: Service, late: Sequence[Service]) -> Service:
@@ -171,7 +162,7 @@ def _relapses(survey: Survey, release: Release) -> Iterator[RollBack]:
     for service in dying:
         fault = relapse(survey, first, service)
         if fault is not None:
-            yield _back(release, service, fault)
+            yield rollback_for(survey, release, service, fault)
             return
 
 
@@ -184,7 +175,7 @@ def _fails_at_first(survey: Survey, release: Release) -> Iterator[RollBack]:
         for service in _services(survey, release.app):
             for place in survey.unsettled.get(service.key, ()):
                 if failed_at_first(survey, release, place):
-                    yield _back(release, service, why_failed(release, place))
+                    yield rollback_for(survey, release, service, why_failed(release, place))
                     return
 
 

@@ -265,6 +265,8 @@ class RollBack:
     releases stay. Empty for the whole app."""
     spares: tuple[str, ...] = ()
     """Databases that stay if they can, because they could not start yet (`spared_databases`)."""
+    upgraded: tuple[str, ...] = ()
+    """Databases that keep their new version (`upgraded_databases`). Since rules 3."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

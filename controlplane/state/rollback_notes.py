@@ -29,6 +29,13 @@ def stopped_since(old: AppSpec, new: AppSpec) -> list[str]:
     return [one.name for one in new.services if is_off(one) and one.name in ran]
 
 
+def note_on_kept(names: Sequence[str]) -> str:
+    """Names the databases that keep their new version in a rollback; empty without any."""
+    if not names:
+        return ""
+    return f"; the new version of {_listed(names)} stays, because it may have converted the data"
+
+
 def note_on_upgraded(state: State, good: Release | None, now: Release) -> str:
     """Names the services that get no late rollback either, if *now* fails without one."""
     if good is None or state.rules < NOTES_RULES:

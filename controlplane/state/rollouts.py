@@ -36,17 +36,18 @@ from controlplane.state.restored import (
     heirs_in,
     is_other_version,
     is_restored,
-    is_unchanged,
     target,
     undone_spec,
     with_later_counts,
     with_secrets_in_use,
     without_failed,
 )
-from controlplane.state.rollback_notes import note_on_stopped, note_on_upgraded
+from controlplane.state.rollback_notes import note_on_kept, note_on_stopped, note_on_upgraded
 from controlplane.state.spared_databases import note_on_spared, runs_on, with_spared
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import Release, State
+from controlplane.state.undo_refusals import secrets_of, why_no_target
+from controlplane.state.upgraded_databases import with_upgraded
 from orb import trust
 from orb.ids import ServiceKey
 from orb.lifecycle import ReleaseStatus
@@ -55,9 +56,6 @@ from orb.spec import AppSpec
 
 NAMES_TRUST_RULES: Final = 3
 """Since these rules, a rollback says which access to nodes is no longer allowed."""
-
-NAMES_SECRETS_RULES: Final = 3
-"""Since these rules, a refused undo says how to bring back the old content of secrets."""
 
 RETURNS_TO_SECRETS_RULES: Final = 3
 """Since these rules, a release that fails with new stored secrets, and has no way back, is paused
@@ -82,7 +80,7 @@ def undo(state: State, stamp: Stamp, command: UndoRelease) -> Answer:
         return Refused(why, kind=Refusal.OUTDATED)
     found = target(state, command)
     if found is None:
-        return Refused(_why_no_target(state, now, command))
+        return Refused(why_no_target(state, now, command))
     return _restore(state, stamp, command, now, found)
 
 
@@ -165,60 +163,6 @@ def _notes_on_data(now: AppSpec, then: AppSpec) -> Iterator[str]:
             yield f"{service.name}: its data is not undone, and stays as it is"
 
 
-def _why_no_target(state: State, now: Release, command: UndoRelease) -> str:
-    to = command.to
-    if command.services and (to is None or to in state.releases[now.app]):
-        names = ", ".join(command.services)
-        if to is None:
-            return f"{names} of {now.app.app}: there is no earlier version that had not failed"
-        return f"release {to} of {now.app.app} does not have all of {names}"
-    if to is None and now.automatic:
-        why = f"release {now.number - 1} was rolled back already"
-        where = f"{now.app.app} is back at release {now.restores}"
-        return f"{why}, and {where}; name a release to return to"
-    if to is None and is_unchanged(state, command, now):
-        why = f"{now.app.app} has nothing to undo: its earlier releases have the same manifest"
-        return f"{why}{_other_secrets(state, now)}"
-    if to is None:
-        if hint := "" if command.with_secrets else _other_secrets(state, now):
-            return f"{now.app.app} has no other version that had not failed{hint}"
-        return f"{now.app.app} has no earlier release to go back to that had not failed"
-    kept = _spans(sorted(state.releases[now.app]))
-    return f"{now.app.app} has no release {to} any more, or never had; kept are {kept}"
-
-
-def _other_secrets(state: State, now: Release) -> str:
-    """How to restore the secrets of the last good release if they were different; else empty."""
-    others = (
-        number
-        for number, each in state.releases[now.app].items()
-        if number < now.number
-        and each.status is ReleaseStatus.DONE
-        and not has_failed(state, each)
-        and _secrets_of(each) != _secrets_of(now)
-    )
-    number = max(others, default=None)
-    if number is None or state.rules < NAMES_SECRETS_RULES:
-        return ""
-    how = f"`orbctl undo {now.app.app} {number} --with-secrets`"
-    return f"; only stored secrets were different: {how} brings back the old ones"
-
-
-def _secrets_of(release: Release) -> dict[str, str]:
-    return {one.name: one.digest for one in release.spec.secrets}
-
-
-def _spans(numbers: list[int]) -> str:
-    """Numbers as ranges: `1, 17 to 66`."""
-    spans: list[tuple[int, int]] = []
-    for number in numbers:
-        if spans and spans[-1][1] == number - 1:
-            spans[-1] = (spans[-1][0], number)
-        else:
-            spans.append((number, number))
-    return ", ".join(f"{a}" if a == z else f"{a} to {z}" for a, z in spans)
-
-
 def roll_back(state: State, stamp: Stamp, command: RollBack) -> Answer:
     """Roll back a failed release, even one that was done, to the last good one, if any."""
     now = releases.current(state, command.app)
@@ -276,7 +220,7 @@ def _is_down_with_new_secrets(state: State, now: Release, name: str) -> bool:
     service = state.services.get(ServiceKey(*now.app, name))
     if good is None or service is None or state.rules < RETURNS_TO_SECRETS_RULES:
         return False
-    is_new = now.status is ReleaseStatus.ROLLING and _secrets_of(good) != _secrets_of(now)
+    is_new = now.status is ReleaseStatus.ROLLING and secrets_of(good) != secrets_of(now)
     return is_new and service.stops_first
 
 
@@ -307,6 +251,7 @@ def _way_back(state: State, now: Release, command: RollBack) -> _WayBack | None:
         if is_enough and not _objection_to_return(state, good, part):
             spec, who = part, f"{command.service} "
     spec, spared = _sparing(state, now, good, spec, command)
+    spec, upgraded = _keeping_upgrades(state, now, good, spec, command)
     spec = removed_work.left_out(state, good, spec)
     if state.rules >= externals.KEEPS_SECRETS_RULES:
         spec = externals.as_stored(state, now.app.environment, spec)
@@ -315,6 +260,7 @@ def _way_back(state: State, now: Release, command: RollBack) -> _WayBack | None:
         if spec == now.spec:
             return None
     why = f"{who}rolled back to {good.number}{but}{spared}: release {now.number} had failed"
+    why += upgraded
     if state.rules >= NAMES_TRUST_RULES:
         why += _no_longer_allowed(state, now.app.environment, spec)
     return _WayBack(good, spec, why)
@@ -330,6 +276,18 @@ def _sparing(
     if runs_on(state, now, good, spared):
         return spec, ""
     return spared, note_on_spared(spared, spec, command)
+
+
+def _keeping_upgrades(
+    state: State, now: Release, good: Release, spec: AppSpec, command: RollBack
+) -> tuple[AppSpec, str]:
+    """*spec* with the databases that keep their new version, and a note on them."""
+    kept = with_upgraded(now.spec, spec, command.upgraded)
+    if kept is spec:
+        return spec, ""
+    if refused := _objection_to_return(state, good, kept):
+        return spec, f"; the new version of {', '.join(command.upgraded)} cannot stay: {refused}"
+    return kept, note_on_kept(command.upgraded)
 
 
 def _no_longer_allowed(state: State, environment: str, spec: AppSpec) -> str:

@@ -83,6 +83,7 @@ HINTS: Final[Words] = frozenset(
         "Mount.content",
         "RollBack.service",
         "RollBack.spares",
+        "RollBack.upgraded",
         "ServiceSpec.may_finish",
         "RestartPolicy.ends_if_lost",
         "ContainerSpec.sigterm_set",

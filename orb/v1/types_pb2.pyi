@@ -1690,7 +1690,7 @@ class TaskView(_message.Message):
     def __init__(self, task: _Optional[str] = ..., state: _Optional[str] = ..., desired: _Optional[str] = ..., ready: _Optional[bool] = ..., node: _Optional[str] = ..., release: _Optional[int] = ..., image: _Optional[str] = ..., container_id: _Optional[str] = ..., created_at: _Optional[int] = ..., started_at: _Optional[int] = ..., finished_at: _Optional[int] = ..., exit_code: _Optional[int] = ..., oom_killed: _Optional[bool] = ..., reason: _Optional[str] = ..., placed: _Optional[str] = ..., stop_reason: _Optional[str] = ..., message: _Optional[str] = ..., ports: _Optional[_Iterable[_Union[BoundPort, _Mapping]]] = ...) -> None: ...
 
 class ReleaseView(_message.Message):
-    __slots__ = ("environment", "app", "number", "author", "time", "reason", "status", "message", "current", "changes", "restores", "automatic", "paused_by", "failed_replica", "scaled", "parts", "spared")
+    __slots__ = ("environment", "app", "number", "author", "time", "reason", "status", "message", "current", "changes", "restores", "automatic", "paused_by", "failed_replica", "scaled", "parts", "spared", "upgraded")
     ENVIRONMENT_FIELD_NUMBER: _ClassVar[int]
     APP_FIELD_NUMBER: _ClassVar[int]
     NUMBER_FIELD_NUMBER: _ClassVar[int]
@@ -1708,6 +1708,7 @@ class ReleaseView(_message.Message):
     SCALED_FIELD_NUMBER: _ClassVar[int]
     PARTS_FIELD_NUMBER: _ClassVar[int]
     SPARED_FIELD_NUMBER: _ClassVar[int]
+    UPGRADED_FIELD_NUMBER: _ClassVar[int]
     environment: str
     app: str
     number: int
@@ -1725,7 +1726,8 @@ class ReleaseView(_message.Message):
     scaled: bool
     parts: _containers.RepeatedScalarFieldContainer[str]
     spared: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, environment: _Optional[str] = ..., app: _Optional[str] = ..., number: _Optional[int] = ..., author: _Optional[str] = ..., time: _Optional[int] = ..., reason: _Optional[str] = ..., status: _Optional[str] = ..., message: _Optional[str] = ..., current: _Optional[bool] = ..., changes: _Optional[_Iterable[str]] = ..., restores: _Optional[int] = ..., automatic: _Optional[bool] = ..., paused_by: _Optional[str] = ..., failed_replica: _Optional[str] = ..., scaled: _Optional[bool] = ..., parts: _Optional[_Iterable[str]] = ..., spared: _Optional[_Iterable[str]] = ...) -> None: ...
+    upgraded: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, environment: _Optional[str] = ..., app: _Optional[str] = ..., number: _Optional[int] = ..., author: _Optional[str] = ..., time: _Optional[int] = ..., reason: _Optional[str] = ..., status: _Optional[str] = ..., message: _Optional[str] = ..., current: _Optional[bool] = ..., changes: _Optional[_Iterable[str]] = ..., restores: _Optional[int] = ..., automatic: _Optional[bool] = ..., paused_by: _Optional[str] = ..., failed_replica: _Optional[str] = ..., scaled: _Optional[bool] = ..., parts: _Optional[_Iterable[str]] = ..., spared: _Optional[_Iterable[str]] = ..., upgraded: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class RolloutView(_message.Message):
     __slots__ = ("environment", "app", "service", "release", "status", "phase", "desired", "updated", "old", "step", "steps", "weight", "since", "message", "judged", "health", "failure", "watched", "cause")

@@ -51,3 +51,16 @@ def test_other_undos_only_warn_if_they_stop_it(
 ) -> None:
     result = orbctl("undo", "shop", words, "-d")
     assert (result.exit_code, result.stderr.splitlines()) == (0, expected)
+
+
+def test_a_kept_upgrade_is_named_and_is_not_undone_without_asking(orbctl, cluster):
+    cluster.releases[0] = replace(BACK, spared=(), upgraded=("db",))
+    assert orbctl("wait").stderr.splitlines()[-2:] == [
+        "warning: release 3 of shop keeps the new version of db, which may have converted the data",
+        "  → if the old version can still read it, `orbctl undo shop 1` brings that back",
+    ]
+    assert (orbctl("undo", "shop", "-d").exit_code, cluster.asked("Undo")) == (1, [])
+    assert orbctl("undo", "shop", "1", "-d").stderr == (
+        "warning: This gives db the image of release 1 of shop. The rollback has kept the new "
+        "one, which may have converted the data.\n"
+    )

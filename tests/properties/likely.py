@@ -255,6 +255,7 @@ def _rollout(rng: Random, state: State, app: AppKey, service: Service | None) ->
         RollBack(app=app, number=max(kept), cause="it failed"),
         RollBack(app=app, number=max(kept), cause="it failed", service="web"),
         RollBack(app=app, number=max(kept), cause="it failed", spares=("web", "unknown")),
+        RollBack(app=app, number=max(kept), cause="it failed", upgraded=("web", "unknown")),
     ]
     if service is not None:
         step = service.rollout.step + rng.choice([0, 1])

@@ -1,0 +1,75 @@
+"""Lets databases keep a new image when another service fails.
+
+A new version may convert its data as soon as it starts. The old image then refuses or damages it.
+"""
+
+from collections.abc import Collection
+from dataclasses import replace
+from typing import Final
+
+from controlplane.state import diffs
+from controlplane.state.tables import State
+from orb.colocation import joined_by
+from orb.combined_specs import beside, limited
+from orb.data_folders import database_mounts, is_database_folder
+from orb.ids import AppKey, ServiceKey
+from orb.images import repository_of
+from orb.spec import AppSpec, ServiceSpec, TaskSpec
+
+KEEPS_UPGRADES_RULES: Final = 3
+"""Since these rules, a rollback can leave them as they are."""
+
+
+def upgraded_since(state: State, app: AppKey, then: AppSpec, now: AppSpec) -> list[str]:
+    """The databases that *now* run another version of their image on the same data."""
+    had = diffs.by_name(then)
+    return [
+        one.name
+        for one in now.services
+        if one.name in had and _is_other_version(had[one.name], one)
+        if set() < _data(state, app, had[one.name]) <= _data(state, app, one)
+    ]
+
+
+def with_upgraded(now: AppSpec, back: AppSpec, names: Collection[str]) -> AppSpec:
+    """The app *back* after a rollback, but with these databases as they are *now*."""
+    has = diffs.by_name(now)
+    both = (one for one in back.services if one.name in names and one.name in has)
+    staying = {old.name: _among_former(old, has[old.name]) for old in both}
+    if not staying:
+        return back
+    others = limited(back, [one for one in back.services if one.name not in staying])
+    spec = beside(others, now, [*staying.values()])
+    return now if diffs.same(spec, now) else spec
+
+
+def _is_other_version(old: ServiceSpec, new: ServiceSpec) -> bool:
+    """Another repository may look for its files elsewhere, and then only the rollback helps."""
+    before, after = old.task.container.image, new.task.container.image
+    if before == after or repository_of(before) != repository_of(after) or new.is_job:
+        return False
+    return old.mode is new.mode and _joins(old.task) == _joins(new.task)
+
+
+def _joins(task: TaskSpec) -> set[str]:
+    return {task.container.networking.mode, *joined_by(task.container)}
+
+
+def _data(state: State, app: AppKey, spec: ServiceSpec) -> set[tuple[str, ...]]:
+    """Where it has the files of a database, also in unnamed volumes."""
+    container, service = spec.task.container, state.services.get(ServiceKey(*app, spec.name))
+    pgdata = container.environment.get("PGDATA", "")
+    mounted = {one.target for one in container.mounts if one.source}
+    unnamed = (one for one in (service.keeps if service else ()) if one not in mounted)
+    return {
+        *((m.target, m.source, m.own_name, m.subpath, pgdata) for m in database_mounts(spec.task)),
+        *((one, pgdata) for one in unnamed if is_database_folder(spec.task, one)),
+    }
+
+
+def _among_former(old: ServiceSpec, new: ServiceSpec) -> ServiceSpec:
+    """The *new* version with its former relations to other services, because these return."""
+    had = old.task.container
+    container = replace(new.task.container, networks=had.networks, networking=had.networking)
+    task = replace(new.task, container=container)
+    return replace(new, task=task, replicas=old.replicas, depends_on=old.depends_on)

@@ -1,0 +1,114 @@
+"""The failure of another service does not give a database its old image after the new one ran."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.state.commands import UndoRelease
+from orb.lifecycle import ReleaseStatus
+from orb.spec import Dependency
+from tests.factories import a_volume
+from tests.reconcilers.rejoin_histories import SHOP
+from tests.reconcilers.test_rollback_notes import status
+from tests.reconcilers.test_rollback_with_dependencies import DB, MIGRATE, Shop, job, server
+
+
+def with_container(spec, **changes):
+    container = replace(spec.task.container, **changes)
+    return replace(spec, task=replace(spec.task, container=container))
+
+
+def database(version, image):
+    return with_container(server("db::1", version, image=image), mounts=(a_volume(),))
+
+
+KEPT, RETURNED = {"api": "1", "db": "2"}, {"api": "1", "db": "1"}
+OLD = (server("api::1", "1", DB), database("1", "redis:7"))
+BAD, NEW = server("api::1", "crashes", DB), database("2", "redis:8")
+
+
+def tasks_of_db(shop):
+    tasks = shop.toy.state.tasks.values()
+    return [shop.version(task) for task in tasks if task.replica.service == "db"]
+
+
+@pytest.mark.parametrize("failure", ["crashes", "hangs"])
+def test_it_runs_on_until_a_person_undoes_it(failure):
+    shop = Shop().apply(*OLD).apply(server("api::1", failure, DB), NEW).play(["wait"])
+    assert (shop.serving(), tasks_of_db(shop)) == (KEPT, ["1", "2"])
+    assert status(shop) == [
+        (
+            "shop: release 3 returned to release 1 because release 2 failed; the new version of db "
+            "stays, because it may have converted the data"
+        )
+    ]
+    shop.toy.do(UndoRelease(app=SHOP, to=1))
+    assert shop.play(["wait"]).serving() == RETURNED
+
+
+@pytest.mark.parametrize(
+    "db",
+    [
+        database("2", "redis:7"),
+        with_container(NEW, mounts=(a_volume("other"),)),
+        database("2", "other/redis:8"),
+        database("crashes", "redis:8"),
+        with_container(NEW, environment={"V": "2", "PGDATA": "/new"}),
+    ],
+)
+@pytest.mark.parametrize("needs", [(), (DB,)])
+def test_it_returns_unless_a_new_version_has_worked_on_its_data(db, needs):
+    shop = Shop().apply(*OLD).apply(replace(BAD, depends_on=needs), db).play(["wait"])
+    assert (shop.serving(), shop.toy.release()) == (RETURNED, (3, ReleaseStatus.DONE, ""))
+
+
+def test_it_returns_if_it_has_not_started():
+    db = replace(NEW, depends_on=(MIGRATE,))
+    shop = Shop().apply(*OLD).apply(OLD[0], db, job("migrate::1", "crashes")).play(["wait"])
+    assert (shop.serving(), tasks_of_db(shop)) == (RETURNED, ["1"])
+
+
+@pytest.mark.parametrize("clients_fail", [False, True])
+def test_a_slow_start_gets_its_whole_deadline(clients_fail):
+    shop = Shop().apply(server("api::1", "1"), OLD[1])
+    shop.broken = ("api", 3) if clients_fail else Shop.broken
+    shop.apply(server("api::1", "crashes"), database("hangs", "redis:8"))
+    assert (shop.toy.release()[0], tasks_of_db(shop)) == (3, ["1", "hangs"])
+    shop.broken = Shop.broken
+    assert shop.play(["wait"]).serving() == RETURNED
+
+
+def test_it_stays_if_a_later_release_fails():
+    need = Dependency(service="db", restart=True)
+    shop = Shop().apply(server("api::1", "1", need), OLD[1])
+    shop.toy.apply_app(server("api::1", "hangs", need), NEW)
+    shop.toy.run(20, 1_000)
+    assert shop.apply(BAD, NEW).play(["wait"]).serving() == KEPT
+
+
+def test_it_returns_to_the_networks_of_its_clients_and_leaves_new_dependencies():
+    new = [with_container(one, networks=("back",)) for one in (BAD, NEW)]
+    shop = Shop().apply(*OLD)
+    shop.apply(new[0], replace(new[1], depends_on=(MIGRATE,)), job("migrate::1", "2"))
+    shop.play(["wait"])
+    assert (shop.serving(), shop.toy.state.releases[SHOP][3].spec.services) == (KEPT, (OLD[0], NEW))
+
+
+def test_it_returns_while_a_server_is_older():
+    shop = Shop().apply(*OLD)
+    shop.toy.state.rules = 2
+    assert shop.apply(BAD, NEW).play(["wait"]).serving() == RETURNED
+
+
+@pytest.mark.parametrize(
+    ("data", "image", "end"),
+    [
+        ("@", "redis", KEPT),
+        ("b", "postgres", KEPT),
+        ("", "redis", RETURNED),
+        ("@", "app", RETURNED),
+    ],
+)
+def test_only_databases_stay_wherever_they_have_their_data(data, image, end):
+    old, new = (server(f"db:{data}:1", one, image=f"{image}:{one}") for one in "12")
+    assert Shop().apply(OLD[0], old).apply(BAD, new).play(["wait"]).serving() == end
