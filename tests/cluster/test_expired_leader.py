@@ -1,10 +1,15 @@
 """The cluster stays usable when only the certificate of its leader expires."""
 
 import asyncio
+import datetime as dt
 
 import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives.hashes import SHA256
 
-from orb.tls import Identity
+from orb.certificate_files import certificate_pem, read_ca_key, read_certificate
+from orb.clock import SystemClock
+from orb.tls import Credentials
 from tests.cluster.harness import a_cluster, patiently
 from tests.cluster.test_workloads import nodes_ready
 
@@ -14,16 +19,26 @@ VALID_S = 20
 """A server must find the certificate before it ends, and looks every ten seconds."""
 
 
-def test_another_server_leads_and_new_agents_connect(tmp_path, monkeypatch):
+def shorten(cluster, name):
+    path = Credentials.in_directory(cluster.folder / "certs" / name).certificate
+    old = read_certificate(path)
+    end = dt.datetime.fromtimestamp(SystemClock().now() / 1000 + VALID_S, dt.UTC)
+    new = x509.CertificateBuilder(
+        old.issuer, old.subject, old.public_key(), 1, extensions=[*old.extensions]
+    )
+    new = new.not_valid_before(old.not_valid_before_utc).not_valid_after(end)
+    cluster.authority.save(cluster.folder / "ca")
+    key = read_ca_key(cluster.folder / "ca" / "ca-key.pem")
+    path.write_bytes(certificate_pem(new.sign(key, SHA256())))
+
+
+def test_another_server_leads_and_new_agents_connect(tmp_path):
     async def story(cluster):
         cluster.start_agent("n1", "--runtime=process")
         async with cluster.client() as client:
             await nodes_ready(client, 1)
         first = await cluster.leader()
-        with monkeypatch.context() as patch:
-            patch.setattr("orb.tls.LEAF_DAYS", VALID_S / 86_400)
-            folder = tmp_path / "certs" / first
-            cluster.authority.issue(Identity("server", first), folder, [cluster.address])
+        shorten(cluster, first)
 
         async def is_replaced():
             return await cluster.leader() != first
