@@ -153,6 +153,8 @@ def _servers(view: StatusView) -> list[str]:
 
 
 def _problems(view: StatusView) -> list[str]:
+    if not view.problems and view.nodes.get("total") == 0:
+        return ["Nothing can run without a node: start `orb-agent` on a machine."]
     if not view.problems:
         return [click.style("No problems.", fg="green")]
     title = click.style(f"{count(len(view.problems), 'problem')}:", fg="red", bold=True)

@@ -40,6 +40,7 @@ from tests.cli.fake_control import (
     a_release_view,
     a_replica_view,
     a_service_view,
+    a_status,
 )
 
 NOBODY = "127.0.0.1:1"
@@ -539,3 +540,9 @@ def test_a_resumed_log_tells_the_servers_where_each_task_was(
 
     assert asyncio.run(followed()) == ["early", "late"]
     assert asked == [(False, {}), (True, {"lagging": lagging.time})]
+
+
+def test_status_says_that_a_cluster_needs_a_node(orbctl, cluster):
+    cluster.status = a_status(nodes={"total": 0}, problems=())
+    last = "Nothing can run without a node: start `orb-agent` on a machine."
+    assert orbctl("status").stdout.splitlines()[-1] == last
