@@ -28,7 +28,7 @@ from orb.work import Assignment
 
 _NO_SOURCE: Final = "bind source path does not exist:"
 """The engine's message before the missing path."""
-_NO_IMAGE: Final = f"sha256:{'0' * 64}"
+NO_IMAGE: Final = f"sha256:{'0' * 64}"
 _RECURSIVE: Final[Mapping[str, str]] = {
     "disabled": "NonRecursive",
     "writable": "ReadOnlyNonRecursive",
@@ -113,7 +113,7 @@ async def _must_exist(engine: Engine, mounts: Sequence[Mount]) -> None:
     asked = [{"Type": "bind", "Source": one.source, "Target": one.target} for one in mounts]
     if not asked:
         return
-    body = {"Image": _NO_IMAGE, "HostConfig": {"Mounts": asked}}
+    body = {"Image": NO_IMAGE, "HostConfig": {"Mounts": asked}}
     try:
         await engine.change(api.create_container_from_config, body)
     except docker.errors.NotFound:

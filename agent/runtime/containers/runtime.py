@@ -15,6 +15,7 @@ from agent.runtime.containers.announcements import announce
 from agent.runtime.containers.attachments import Attachment, lead_to_node
 from agent.runtime.containers.body import Owner, as_made, container_body
 from agent.runtime.containers.cluster_networks import ClusterNetworks
+from agent.runtime.containers.creations import Creations
 from agent.runtime.containers.differing_networks import remark_on_networks, trouble_of
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.engine_dns import inherited_dns
@@ -37,7 +38,6 @@ from agent.runtime.containers.lost_networks import with_losses
 from agent.runtime.containers.missed_ends import MissedEnds
 from agent.runtime.containers.mounts import (
     check_paths,
-    explain_missing_path,
     may_need_server,
     only_found,
     with_files,
@@ -69,10 +69,7 @@ from agent.runtime.surroundings import Surroundings
 from agent.runtime.task_files import Places
 from orb.container import Hook
 from orb.ids import Millis, TaskId
-from orb.logs import Logger
 from orb.work import Assignment
-
-log = Logger("docker")
 
 
 class DockerRuntime:
@@ -105,7 +102,9 @@ class DockerRuntime:
         self._route_of = has.routes
         self._images = Images(self._engine)
         self.images: ImageStore = self._images
-        self._volumes = Volumes(self._engine, owner, places.volumes if places else None)
+        book = places.volumes if places else None
+        self._volumes = Volumes(self._engine, owner, book)
+        self._creations = Creations(self._engine, owner, self._images, book)
         self._turns = VolumeTurns(owner)
         self._reach, self._writers = HiddenReach(), OtherWriters(self._engine, owner, self._images)
         self._postgres, self._conflicts = PostgresFolders(self._engine), PostgresConflicts()
@@ -144,6 +143,7 @@ class DockerRuntime:
 
     async def _start(self, assignment: Assignment, adjust: Adjust) -> Running:
         api = await self._engine.connect()
+        await self._creations.refuse_repetition(assignment)
         found = await self._containers.find(assignment.task)
         if found and found["State"] in {"running", "paused"}:
             await self._run_hooks(found["Id"], assignment)
@@ -333,26 +333,15 @@ class DockerRuntime:
         assignment = await self._volumes.have(assignment)
         await self._writers.refuse(assignment, declared)
         known = (api.api_version, self._owner, assignment, self._address, networks)
-        body = container_body(*known, self._volumes.of(assignment.replica.owner.owner))
+        names = self._volumes.of(assignment.replica.owner.owner)
+        body = container_body(*known, names)
         body = with_files(body, assignment, self._places)
         body = with_joined(by_engine(body) if self._openings else body, container, joined)
         body = await in_slice(self._engine, body)
         body = {**body, "Image": await self._images.name_of(container)}
-        name = self._owner.container(assignment.replica, assignment.task)
-        create, platform = api.create_container_from_config, assignment.spec.placement.platform
-        run = self._engine.mount if may_need_server(assignment) else self._engine.change
-        try:
-            made = await run(create, adjust(body), name, platform or None)
-        except docker.errors.ImageNotFound as error:
-            raise RuntimeFailure(str(error.explanation), image_missing=True) from error
-        except docker.errors.NotFound as error:
-            raise RuntimeFailure(str(error.explanation), temporary=True) from error
-        except RuntimeFailure as failure:
-            raise explain_missing_path(failure) from failure
-        for warning in made["Warnings"] or ():
-            log.warning("the Docker Engine warns", task=assignment.task, warning=warning)
-        self._containers.know(assignment.task, str(made["Id"]))
-        return str(made["Id"])
+        identity = await self._creations.create(assignment, adjust(body), names)
+        self._containers.know(assignment.task, identity)
+        return identity
 
     async def _look(self, task: TaskId, listed: Mapping[str, Any]) -> Running | None:
         identity = listed["Id"]

@@ -15,7 +15,8 @@ from orb.spec import MountKind
 from orb.work import Assignment
 
 WAIT_SECONDS_MAX: Final = 10.0
-"""Then a task goes ahead: an earlier one may hang on the file server of another volume."""
+"""An earlier task may hang on the file server of another volume. After this time, `Creations`
+decides whether a task goes ahead, or says why it waits."""
 
 
 class VolumeTurns:
