@@ -102,7 +102,7 @@ def test_a_task_waits_for_a_copy_but_not_for_the_file_server_of_another(
 
 
 @pytest.mark.parametrize("succeeds", [True, False])
-def test_the_next_agent_waits_until_the_engine_is_done(tmp_path: Path, succeeds: bool) -> None:
+def test_the_next_agent_waits_until_the_engine_is_done(tmp_path: Path, *, succeeds: bool) -> None:
     engine = SlowEngine()
 
     async def next_agent() -> list[str]:

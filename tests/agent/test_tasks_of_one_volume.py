@@ -95,6 +95,32 @@ def test_a_volume_follows_its_data_while_its_last_task_is_removed(tmp_path: Path
     assert engine.there == {name: new / name}
 
 
+class BeingRemoved(Relocated):
+    """The removal of the ended container takes a while."""
+
+    async def change(self, call: Callable[..., Any], *given: Any, **more: Any) -> Any:
+        if self.containers:
+            self.containers = []
+            raise RuntimeFailure("removal already in progress", status=409)
+        return await super().change(call, *given, **more)
+
+
+@pytest.mark.parametrize("status", ["exited", "removing"])
+def test_a_volume_follows_its_data_after_a_removal_in_progress(tmp_path: Path, status: str) -> None:
+    name = OWNER.volume("default", "shop", "data")
+    former, new = (tmp_path / disk / VOLUMES_FOLDER for disk in ("old", "new"))
+    for root in (former, new):
+        (root / name / "rows").mkdir(parents=True)
+    engine = BeingRemoved(new.parent, former, ended_at=0)
+    engine.ended["Status"] = status
+    volumes = Volumes(engine, OWNER, tmp_path / "volumes.json")
+    task = an_assignment(spec=a_task_spec(mounts=(a_volume(),)))
+
+    asyncio.run(volumes.have(task))
+
+    assert engine.there == {name: new / name}
+
+
 def test_a_task_waits_for_the_mounts_of_a_container_whose_volume_is_being_filled() -> None:
     engine = AsyncMock(read=AsyncMock(side_effect=docker.errors.NotFound("no such container")))
 

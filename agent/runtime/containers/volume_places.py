@@ -5,10 +5,12 @@ copy, and delete the former one. The engine's own volumes move with it. Ours nam
 they would still lead to the former place.
 """
 
+import asyncio
 import contextlib
 import datetime as dt
 import math
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from http import HTTPStatus
 from pathlib import Path
 from typing import Any, Final
 
@@ -30,7 +32,8 @@ NOT_PRUNED: Final = {"size": "0b"}
 """Options without an effect: 0 is no limit. The engine prunes only volumes without options."""
 SHARED: Final = "shared by "
 """In the book of volumes, the prefix of one whose data is in that of another app."""
-_ENDED: Final = frozenset({"exited", "dead"})
+_REMOVAL_PAUSES_SECONDS: Final = (0, 0.01, 0.1, 0.5, 1, 2, 4, 8)
+_ENDED: Final = frozenset({"exited", "dead", "removing"})
 
 log = Logger("volumes")
 
@@ -148,6 +151,23 @@ async def past_users(
         for each in seen
     )
     return users if is_unused and (users or not await look_at(former, is_dir, former)) else None
+
+
+async def remove_former(engine: Engine, remove: Callable[[str], object], name: str) -> None:
+    """Remove a volume that leads to the former place, or an ended container of it, whose task may
+    be removed at the same time. That is awaited here: without the container, a later start could
+    not tell which copy is the newest. Raises RuntimeFailure."""
+    for pause in _REMOVAL_PAUSES_SECONDS:
+        await asyncio.sleep(pause)
+        try:
+            with contextlib.suppress(docker.errors.NotFound):
+                await engine.change(remove, name)
+        except RuntimeFailure as failure:
+            if failure.status != HTTPStatus.CONFLICT:
+                raise
+        else:
+            return
+    raise RuntimeFailure(f"waiting for the Docker Engine to remove {name}", temporary=True)
 
 
 async def left_behind(

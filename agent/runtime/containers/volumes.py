@@ -60,6 +60,7 @@ from agent.runtime.containers.volume_places import (
     left_behind,
     past_users,
     remove_empty,
+    remove_former,
 )
 from agent.runtime.data_disks import NOTES, DataDisks
 from agent.runtime.former_volumes import NOT_HERE, FormerVolumes
@@ -275,9 +276,8 @@ class Volumes:
         api = await self._engine.connect()
         for container in users:  # the engine keeps a volume as long as an ended container has it
             await self.rescue(container)
-            with suppress(docker.errors.NotFound):  # its task may be removed at the same time
-                await self._engine.change(api.remove_container, container["Id"])
-        await self._engine.change(api.remove_volume, volume["Name"])
+            await remove_former(self._engine, api.remove_container, container["Id"])
+        await remove_former(self._engine, api.remove_volume, volume["Name"])
         return True
 
     async def _bound(self, name: str, root: Path, labels: Mapping[str, str]) -> bool:
