@@ -56,6 +56,8 @@ class _Reader:
     """False with the log driver `none`."""
     last: Millis = Millis(0)
     """The time of the last line that was read."""
+    was_read: bool = False
+    """Whether a stream has ended without an error, perhaps without a line."""
     ended: bool = False
     error: OrbError | None = None
     """Why the output could not be read, or not to its end."""
@@ -185,23 +187,26 @@ class LogReader:
 
     async def _read_on(self, reader: _Reader) -> bool:
         """Continue after an interruption. False if more output follows once the agent is back."""
+        is_partial = False
         try:
             async with aclosing(self._lines_of(reader)) as lines:
                 async for line in lines:
-                    reader.last = line.time
+                    reader.last, is_partial = line.time, True
                     await reader.source.put(line)
         except (Unavailable, _Refused) as error:
             is_first, reader.error = reader.error is None, error
             runs_on = self._request.follow and await self._runs(reader.task)
             # One task without output, as with the log driver `none`, does not end the others.
             all_refuse = all(isinstance(one.error, _Refused) for one in self._readers.values())
-            if runs_on and all_refuse and not reader.last and reader.start is None:
+            has_begun = reader.was_read or reader.last or reader.start is not None
+            if runs_on and all_refuse and not has_begun:
                 raise
-            is_busy = self._request.follow and isinstance(error, _Busy)
-            if is_first and (runs_on or is_busy or self._is_excused(reader)):
+            is_missed = self._request.follow and (is_partial or isinstance(error, _Busy))
+            if is_first and (runs_on or is_missed or self._is_excused(reader)):
                 await reader.source.put(self._word(reader.task, error.message))
             is_away = self._request.follow and isinstance(error, Unavailable)
             return not (runs_on or (is_away and await self._is_agent_expected(reader.task)))
+        reader.was_read = True
         return not (self._request.follow and await self._runs(reader.task))
 
     def _is_excused(self, reader: _Reader) -> bool:
@@ -291,12 +296,14 @@ class LogReader:
 
     def _raise_if_incomplete(self) -> None:
         """Raises if output is missing. Once any line was written, earlier tasks only count if their
-        node was busy: the output of others is often gone."""
+        node was busy or a part was read: the output of others is often gone."""
         readers = [one for one in self._readers.values() if one.error and not self._is_excused(one)]
         errors = [
             reader.error
             for reader in readers
-            if isinstance(reader.error, _Busy) or not (reader.is_earlier and self._said)
+            if isinstance(reader.error, _Busy)
+            or reader.last
+            or not (reader.is_earlier and self._said)
         ]
         if first := next(filter(None, errors), None):
             others = f" (and {len(errors) - 1} more tasks)" if len(errors) > 1 else ""

@@ -340,3 +340,34 @@ def test_a_resumed_request_may_have_a_start_for_each_task() -> None:
     read(agents, since=50, resumed=True, task_since={"2": 5})
     read(agents, since=50, resumed=True, task_since={"1": 20})
     assert agents.wishes == [(50, True), (20, True)]
+
+
+class Scripted(Written):
+    """The first streams of task 1 have these chunks."""
+
+    def __init__(self, tasks: Collection[Task], *chunks: agent_pb2.LogChunk) -> None:
+        super().__init__(*tasks)
+        self._chunks = [*chunks]
+
+    @asynccontextmanager
+    async def logs(self, node: NodeName, wish: agent_pb2.StartLogs) -> AsyncIterator[Any]:
+        async with super().logs(node, wish) as relay:
+            if wish.task == 1 and self._chunks:
+                relay.incoming = Pipe(1)
+                await relay.incoming.put(self._chunks.pop(0))
+                relay.incoming.end()
+            yield relay
+
+
+def test_a_quiet_task_is_followed_through_a_restart_of_the_engine() -> None:
+    agents = Scripted([a_task(1, node="n1")], agent_pb2.LogChunk(), agent_pb2.LogChunk(error="off"))
+    assert [one.text for one in run(followed(agents, 9))] == ["the output of web/1: off", "1", "1"]
+
+
+def test_an_earlier_task_is_not_cut_silently() -> None:
+    line = agent_pb2.OutputLine(text="1", at=1, stream="stdout")
+    chunk, error = agent_pb2.LogChunk(lines=[line], error="off"), "the output of web/1: off"
+
+    assert read(Scripted(CRASHED, chunk)) == (["1", END, "2", "2", "3", "3"], error)
+    lines = run(followed(Scripted(CRASHED, chunk), 9))
+    assert [line.text for line in lines if line.stream == "orb"] == [error]
