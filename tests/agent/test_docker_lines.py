@@ -6,7 +6,8 @@ from typing import Any, cast
 
 import pytest
 
-from agent.runtime.containers.logs import PIECE_BYTES, log_lines
+from agent.runtime.base import RuntimeFailure
+from agent.runtime.containers.logs import INCOMPLETE, PIECE_BYTES, log_lines
 from agent.runtime.log_search import CUT, LINE_BYTES_MAX, cut
 
 
@@ -136,3 +137,19 @@ def test_pieces_of_a_terminal_may_have_their_own_times() -> None:
     engine.pieces = [(at, 1, piece) for at, (_, _, piece) in enumerate(engine.pieces)]
 
     assert lines_of(engine) == [("stdout", LONG)]
+
+
+class Stopping(Engine):
+    """Only its first answer has the last line."""
+
+    async def open(self, _: str, path: str, query: dict[str, str], body: None) -> Any:
+        answer = await super().open(_, path, query, body)
+        del self.pieces[1:]
+        return answer
+
+
+@pytest.mark.parametrize("tty", [False, True])
+@pytest.mark.parametrize("tail", [None, 9])
+def test_output_that_stops_before_the_last_line_is_a_failure(tail: int | None, tty: bool) -> None:
+    with pytest.raises(RuntimeFailure, match=INCOMPLETE):
+        lines_of(Stopping((1, "stdout", "a"), (2, "stdout", "b"), tty=tty), tail=tail)

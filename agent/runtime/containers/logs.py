@@ -26,6 +26,9 @@ NO_FILES: Final = "the log driver {} keeps no files that can be searched"
 UNREADABLE: Final = (
     "the agent cannot read the engine's log files: it must run as root, and not in a container"
 )
+INCOMPLETE: Final = (
+    "the Docker Engine did not send the last lines; it has restarted, or its log file is damaged"
+)
 NEVER: Final = "0001"
 """The start year that the engine reports for a container that was never started."""
 
@@ -151,19 +154,26 @@ async def log_lines(
     since: Millis | None,
     follow: bool,
 ) -> AsyncGenerator[OutputLine, None]:
-    """The lines of a container, oldest first; with *follow* until it ends."""
+    """The lines of a container, oldest first; with *follow* until it ends. Raises
+    RuntimeFailure, without *follow* also if the engine stops early, which looks like the end."""
     output = _Output(engine, container, tty=tty)
     start = _Start("" if since is None else f"{since // 1_000}.{since % 1_000:03d}", pieces=tail)
+    awaited = "" if follow or tail == 0 else await output.last_stamp(start.after)
     if tail:
         start = await output.find_last(tail, start.after)
     number = 0
     async with contextlib.aclosing(output.lines(_Joined(), start, follow=follow)) as lines:
         async for each in lines:
             number += 1
+            # With a terminal and the driver `local`, a long line can contain the next ones.
+            if each.stamp >= awaited or awaited in each.line.text:
+                awaited = ""
             if number > start.skipped:
                 yield each.line
             if tail and not follow and number == start.skipped + tail:
                 return
+    if awaited:
+        raise RuntimeFailure(INCOMPLETE)
 
 
 class _Output:
@@ -173,6 +183,17 @@ class _Output:
         self._engine = engine
         self._path = f"/containers/{container}/logs"
         self._tty = tty
+
+    async def last_stamp(self, after: str) -> str:
+        """The timestamp of the last line; empty if it is before that time or cannot be read."""
+        stamp = ""
+        try:
+            async for each in self.lines(_Joined(), _Start(after, pieces=1), follow=False):
+                stamp = each.stamp
+        except RuntimeFailure as failure:
+            if failure.temporary:
+                raise
+        return stamp
 
     async def find_last(self, count: int, after: str) -> _Start:
         """The position of the last *count* lines after that time."""
