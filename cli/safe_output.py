@@ -28,7 +28,7 @@ _SEQUENCE: Final = re.compile(
     r"(?:\x1b\[|\x9b)[0-?]*[ -/]*[@-~]"  # for the cursor, the screen, modes
     r"|(?:\x1b[\]PX^_]|[\x9d\x90\x98\x9e\x9f])[^\x07\x1b\x9c]*(?:\x07|\x1b\\|\x9c)"  # titles, links
     r"|\x1b[ -/]*[0-Z\\^-~]"
-    r"|[\x00-\x08\x0b-\x1f\x7f]"
+    r"|[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]"
 )
 
 
@@ -43,8 +43,10 @@ def escaped(document: str) -> str:
 
 
 def without_sequences(text: str) -> str:
-    """*text* without terminal control sequences, except colours."""
-    return _SEQUENCE.sub(lambda found: found[0] if STYLE.fullmatch(found[0]) else "", text)
+    """*text* without terminal control sequences, except colours. A carriage return within it
+    stays, or a counter that wrote 1 and then 2 would read as 12."""
+    kept = _SEQUENCE.sub(lambda found: found[0] if STYLE.fullmatch(found[0]) else "", text)
+    return kept.strip("\r")
 
 
 def _shown(found: re.Match[str]) -> str:

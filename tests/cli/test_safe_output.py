@@ -44,6 +44,7 @@ def test_colours_pass_and_everything_else_is_shown(written: str, shown: str) -> 
     ("written", "shown"),
     [
         ("10%\x1b[K\r", "10%"),
+        ("\r1\r\x1b[K2\r", "1␍2"),
         ("\x1b]8;;http://x\x1b\\\x1b[31mlink\x1b]8;;\x07", "\x1b[31mlink"),
         ("\x1b(B\x1b[!p\x1b[>0cdone", "done"),
         ("\x1b[\x1b[2J2J", "[2J"),
