@@ -133,7 +133,8 @@ def test_output_that_may_be_cut_is_no_success(seconds, after, pause, code, resul
 
     async def story():
         command = Relayed(engine, "e", (engine, None), tty=False)
-        assert len([piece async for piece in command.output()]) == after + 50
+        streams = [stream async for stream, _ in command.output()]
+        assert streams == ["stdout"] * (after + 50) + (["stderr"] if code else [])  # a warning
         try:
             return await command.wait()
         except RuntimeFailure as failure:

@@ -17,6 +17,7 @@ FULL_BYTES: Final = 1_000_000
 REST_BYTES_MAX: Final = 8 * 1024 * 1024
 """The most output that follows the end of a command. The engine holds about 1.5 MB then."""
 STALLS_MAX: Final = 1_000
+CUT: Final = "the end of its output may be missing because the agent stood still or was overloaded"
 
 
 class Stalls:

@@ -14,7 +14,7 @@ import docker.errors
 
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers import cut_input, shells
-from agent.runtime.containers.cut_output import REST_BYTES_MAX, Stalls
+from agent.runtime.containers.cut_output import CUT, REST_BYTES_MAX, Stalls
 from agent.runtime.containers.engine import Engine, closing, frames
 from orb.concurrency import run_until_first_ends
 from orb.container import Hook
@@ -203,8 +203,7 @@ class Relayed(Command):
         code = await super().wait()
         if not code and self._stalls is not None and self._stalls.may_have_cut():
             raise RuntimeFailure(
-                "it has exited with 0, but the end of its output may be missing because the agent "
-                "stood still or was overloaded; run it again if you need all output"
+                f"it has exited with 0, but {CUT}; run it again if you need all output"
             )
         return code
 
@@ -245,6 +244,8 @@ class Relayed(Command):
             yield piece
             piece = await ahead.take()
         await self._reading
+        if self._stalls.may_have_cut() and (code := await super().wait()):
+            yield "stderr", f"warning: the command has exited with {code}, and {CUT}\r\n".encode()
 
     async def _has_no_process(self) -> bool:
         """Whether the output cannot be that of the command, which may itself be `docker exec`."""
