@@ -150,6 +150,6 @@ class Stopping(Engine):
 
 @pytest.mark.parametrize("tty", [False, True])
 @pytest.mark.parametrize("tail", [None, 9])
-def test_output_that_stops_before_the_last_line_is_a_failure(tail: int | None, tty: bool) -> None:
+def test_output_that_stops_early_is_a_failure(tail: int | None, *, tty: bool) -> None:
     with pytest.raises(RuntimeFailure, match=INCOMPLETE):
         lines_of(Stopping((1, "stdout", "a"), (2, "stdout", "b"), tty=tty), tail=tail)

@@ -120,7 +120,9 @@ class _Start(NamedTuple):
 class _Joined:
     """Joins pieces into lines."""
 
-    def __init__(self) -> None:
+    def __init__(self, awaited: str = "") -> None:
+        self.awaited = awaited.encode()
+        """A timestamp, until a piece has reached it."""
         self.pieces = 0
         """The number of pieces received."""
         self._begun: dict[str, bytearray] = {}
@@ -129,6 +131,9 @@ class _Joined:
     def add(self, stream: str, piece: bytes) -> _Line | None:
         """Add a piece; return the line that it completes."""
         self.pieces += 1
+        # With a terminal and the driver `local`, the end of a long line contains the next line.
+        if self.awaited in piece or (piece > self.awaited and _STAMP.match(piece)):
+            self.awaited = b""
         begun = self._begun.setdefault(stream, bytearray())
         said = piece[STAMP_BYTES:] if begun and _STAMP.match(piece) else piece
         if len(begun) <= STAMP_BYTES + LINE_BYTES_MAX:  # the rest would be cut off anyway
@@ -161,18 +166,15 @@ async def log_lines(
     awaited = "" if follow or tail == 0 else await output.last_stamp(start.after)
     if tail:
         start = await output.find_last(tail, start.after)
-    number = 0
-    async with contextlib.aclosing(output.lines(_Joined(), start, follow=follow)) as lines:
+    number, joined = 0, _Joined(awaited)
+    async with contextlib.aclosing(output.lines(joined, start, follow=follow)) as lines:
         async for each in lines:
             number += 1
-            # With a terminal and the driver `local`, a long line can contain the next ones.
-            if each.stamp >= awaited or awaited in each.line.text:
-                awaited = ""
             if number > start.skipped:
                 yield each.line
             if tail and not follow and number == start.skipped + tail:
                 return
-    if awaited:
+    if joined.awaited:
         raise RuntimeFailure(INCOMPLETE)
 
 
@@ -185,7 +187,7 @@ class _Output:
         self._tty = tty
 
     async def last_stamp(self, after: str) -> str:
-        """The timestamp of the last line; empty if it is before that time or cannot be read."""
+        """The timestamp of the last piece; empty if it is before that time or cannot be read."""
         stamp = ""
         try:
             async for each in self.lines(_Joined(), _Start(after, pieces=1), follow=False):
