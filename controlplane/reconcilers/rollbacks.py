@@ -11,7 +11,11 @@ from controlplane.state.diffs import by_name
 from controlplane.state.last_tasks import ended_by_itself
 from controlplane.state.rollouts import after_rollback
 from controlplane.state.tables import Release, Service, Task
-from controlplane.state.upgraded_databases import KEEPS_UPGRADES_RULES, upgraded_since
+from controlplane.state.upgraded_databases import (
+    KEEPS_UPGRADES_RULES,
+    has_same_image,
+    upgraded_since,
+)
 from orb.ids import ServiceKey
 from orb.lifecycle import TaskState
 from orb.spec import ServiceSpec
@@ -38,10 +42,10 @@ def rollback_for(survey: Survey, release: Release, service: Service, fault: Fail
 
 def _has_left(survey: Survey, release: Release, old: ServiceSpec) -> bool:
     """Whether a replica has had another image since it last served with that of *old*."""
-    state, image = survey.state, old.task.container.image
+    state = survey.state
     for replica in state.replicas_in(ServiceKey(*release.app, old.name)):
         for task in sorted(state.tasks_in(replica.key), key=lambda one: -one.id):
-            if state.spec_of(task).container.image != image:
+            if not has_same_image(old.task, state.spec_of(task)):
                 if _may_have_converted(survey, task):
                     return True
             elif task.served_since:

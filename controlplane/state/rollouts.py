@@ -42,7 +42,12 @@ from controlplane.state.restored import (
     with_secrets_in_use,
     without_failed,
 )
-from controlplane.state.rollback_notes import note_on_kept, note_on_stopped, note_on_upgraded
+from controlplane.state.rollback_notes import (
+    note_on_kept,
+    note_on_left_out,
+    note_on_stopped,
+    note_on_upgraded,
+)
 from controlplane.state.spared_databases import note_on_spared, runs_on, with_spared
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import Release, State
@@ -173,7 +178,7 @@ def roll_back(state: State, stamp: Stamp, command: RollBack) -> Answer:
         return Refused(f"release {now.number} is {now.status.name}")
     blame = Blame(failed_replica=command.failed_replica)
     if now.automatic and is_restored(state, now, command.service):
-        why = f"going back has failed too: {command.cause}"
+        why = f"going back has failed too: {command.cause}{note_on_left_out(state, now)}"
         releases.set_status(state, stamp, now, ReleaseStatus.PAUSED, why, blame)
         return Applied(number=now.number)
     way = _way_back(state, now, command)

@@ -13,7 +13,7 @@ from orb.colocation import joined_by
 from orb.combined_specs import beside, limited
 from orb.data_folders import database_mounts, is_database_folder
 from orb.ids import AppKey, ServiceKey
-from orb.images import repository_of
+from orb.images import full_name
 from orb.spec import AppSpec, ServiceSpec, TaskSpec
 
 KEEPS_UPGRADES_RULES: Final = 3
@@ -43,10 +43,16 @@ def with_upgraded(now: AppSpec, back: AppSpec, names: Collection[str]) -> AppSpe
     return now if diffs.same(spec, now) else spec
 
 
+def has_same_image(old: TaskSpec, new: TaskSpec) -> bool:
+    """Whether nothing shows another image. A tag such as `latest` moves: only the pins differ."""
+    pins = {old.container.image_digest, new.container.image_digest} - {""}
+    return old.container.image == new.container.image and len(pins) <= 1
+
+
 def _is_other_version(old: ServiceSpec, new: ServiceSpec) -> bool:
     """Another repository may look for its files elsewhere, and then only the rollback helps."""
     before, after = old.task.container.image, new.task.container.image
-    if before == after or repository_of(before) != repository_of(after) or new.is_job:
+    if has_same_image(old.task, new.task) or full_name(before) != full_name(after) or new.is_job:
         return False
     return old.mode is new.mode and _joins(old.task) == _joins(new.task)
 

@@ -112,3 +112,33 @@ def test_it_returns_while_a_server_is_older():
 def test_only_databases_stay_wherever_they_have_their_data(data, image, end):
     old, new = (server(f"db:{data}:1", one, image=f"{image}:{one}") for one in "12")
     assert Shop().apply(OLD[0], old).apply(BAD, new).play(["wait"]).serving() == end
+
+
+FIRST, SECOND = (f"sha256:{digit * 64}" for digit in "12")
+
+
+@pytest.mark.parametrize(
+    ("pins", "image", "end"),
+    [
+        ((FIRST, SECOND), "redis:7", KEPT),
+        ((FIRST, FIRST), "redis:7", RETURNED),
+        (("", SECOND), "redis:7", RETURNED),
+        (("", ""), "docker.io/library/redis:8", KEPT),
+    ],
+)
+def test_the_image_counts_however_it_is_named(pins, image, end):
+    old = with_container(OLD[1], image_digest=pins[0])
+    new = with_container(NEW, image=image, image_digest=pins[1])
+    assert Shop().apply(OLD[0], old).apply(BAD, new).play(["wait"]).serving() == end
+
+
+def test_status_names_it_before_it_suggests_an_undo_of_a_failed_rollback():
+    shop = Shop().apply(*OLD)
+    shop.broken = ("api", 3)
+    assert status(shop.apply(BAD, NEW).play(["wait"])) == [
+        (
+            "shop: release 3 is paused: going back has failed too: api/1 failed 3 times, last on "
+            "n1: exit code 1; the rollback has left out db, whose data release 1 may no longer be "
+            "able to read; `orbctl rollout resume shop` tries again, `orbctl undo shop` goes back"
+        )
+    ]
