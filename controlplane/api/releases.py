@@ -8,10 +8,11 @@ from typing import Final
 
 from controlplane.api.look import Filter, Look
 from controlplane.api.replicas import number_of
-from controlplane.api.spared_databases import spared_by, upgraded_in
+from controlplane.api.spared_databases import spared_by
 from controlplane.state import counts, first_release
 from controlplane.state.events import NODES_PER_EVENT_MAX
 from controlplane.state.tables import Event, Release, Service, State
+from controlplane.state.upgraded_databases import upgraded_in
 from orb.cluster import EventView, ReleaseView, ServiceView
 from orb.errors import InvalidInput, NotFound
 from orb.ids import AppKey, Millis, ServiceKey

@@ -2,7 +2,7 @@
 
 from controlplane.api.look import option_for
 from controlplane.api.nodes import listed
-from controlplane.api.spared_databases import spared_by, upgraded_in
+from controlplane.api.spared_databases import spared_by
 from controlplane.state.removed_work import note_of_rollback
 from controlplane.state.rollback_notes import (
     is_safe_to_start,
@@ -11,6 +11,7 @@ from controlplane.state.rollback_notes import (
     stopped_since,
 )
 from controlplane.state.tables import Release, State
+from controlplane.state.upgraded_databases import upgraded_in
 
 
 def not_restored(state: State, back: Release) -> str:

@@ -1,5 +1,6 @@
 """Makes the command for a rollback, with the databases that must keep their new image."""
 
+from collections.abc import Iterator
 from dataclasses import replace
 
 from controlplane.reconcilers.failing import Failure
@@ -10,7 +11,7 @@ from controlplane.state.commands import RollBack
 from controlplane.state.diffs import by_name
 from controlplane.state.last_tasks import ended_by_itself
 from controlplane.state.rollouts import after_rollback
-from controlplane.state.tables import Release, Service, Task
+from controlplane.state.tables import Release, Service, State, Task
 from controlplane.state.upgraded_databases import (
     KEEPS_UPGRADES_RULES,
     has_same_image,
@@ -18,7 +19,7 @@ from controlplane.state.upgraded_databases import (
 )
 from orb.ids import ServiceKey
 from orb.lifecycle import TaskState
-from orb.spec import ServiceSpec
+from orb.spec import FailureAction, ServiceSpec
 
 
 def rollback_for(survey: Survey, release: Release, service: Service, fault: Failure) -> RollBack:
@@ -35,32 +36,42 @@ def rollback_for(survey: Survey, release: Release, service: Service, fault: Fail
         return rollback
     back = after_rollback(state, release, rollback)
     had, names = by_name(back), upgraded_since(state, release.app, back, release.spec)
-    others = (name for name in names if name != rollback.service)
-    staying = (name for name in others if _has_left(survey, release, had[name]))
+    staying = (name for name in names if _stays(survey, release, had[name], rollback.service))
     return replace(rollback, upgraded=tuple(staying))
 
 
-def _has_left(survey: Survey, release: Release, old: ServiceSpec) -> bool:
-    """Whether a replica has had another image since it last served with that of *old*."""
-    state = survey.state
+def _stays(survey: Survey, release: Release, old: ServiceSpec, failed: str) -> bool:
+    """Whether a database keeps its new image. One that has worked stays even if it fails in a
+    rollback: the cause may be its node, or a setting that has returned."""
+    tasks = list(_since(survey.state, release, old))
+    has_worked = any(_has_worked(survey, task) for task in tasks)
+    if old.name == failed:
+        return has_worked and release.automatic
+    return has_worked or any(_may_be_converting(survey.state, task) for task in tasks)
+
+
+def _since(state: State, release: Release, old: ServiceSpec) -> Iterator[Task]:
+    """The tasks with another image since their replica last served with that of *old*."""
     for replica in state.replicas_in(ServiceKey(*release.app, old.name)):
         for task in sorted(state.tasks_in(replica.key), key=lambda one: -one.id):
             if not has_same_image(old.task, state.spec_of(task)):
-                if _may_have_converted(survey, task):
-                    return True
+                yield task
             elif task.served_since:
                 break
-    return False
 
 
-def _may_have_converted(survey: Survey, task: Task) -> bool:
-    """Whether it has worked, or is a first attempt, which may be converting the data now. An image
-    that only crashes has probably refused the data, and is the cause of the failure."""
-    state = survey.state
-    if task.served_since is not None:
-        served = (task.since if task.ended else survey.now) - task.served_since
-        watched = watch_ms(state.services[task.replica.owner]) if ended_by_itself(task) else 0
-        if served > max(PROVE_MS, watched):
-            return True
+def _has_worked(survey: Survey, task: Task) -> bool:
+    """An image that only crashes has probably refused the data, and is the cause of the failure."""
+    if task.served_since is None:
+        return False
+    served = (task.since if task.ended else survey.now) - task.served_since
+    watched = watch_ms(survey.state.services[task.replica.owner]) if ended_by_itself(task) else 0
+    return served > max(PROVE_MS, watched)
+
+
+def _may_be_converting(state: State, task: Task) -> bool:
+    """Whether it is a first attempt that is under way, and that is taken back if it fails."""
+    action = state.services[task.replica.owner].spec.update.failure_action
     is_active = task.state >= TaskState.STARTING and not task.ended
-    return is_active and not state.replicas[task.replica].failures
+    is_first = not state.replicas[task.replica].failures
+    return is_active and is_first and (task.ready or action is not FailureAction.CONTINUE)

@@ -9,8 +9,10 @@ from collections.abc import Iterable
 from controlplane.reconcilers.sweep import PROVE_MS
 from controlplane.state.former_revisions import data_of, left_by_rollback
 from controlplane.state.last_tasks import ended_by_itself
+from controlplane.state.releases import current
 from controlplane.state.shares import steps_of
 from controlplane.state.tables import Service, State, Task
+from controlplane.state.upgraded_databases import has_same_image, upgraded_in
 from orb.ids import ReplicaKey
 
 
@@ -18,15 +20,32 @@ def keeps_new_version(state: State, key: ReplicaKey, old: int) -> bool:
     """Whether the replica must not get the *old* revision again. One that a failed rollback has
     left may return: it is the later version."""
     service = state.services[key.owner]
-    if not service.stops_first or updated_by(service, state.tasks_in(key)) is None:
+    if not service.stops_first:
         return False
+    if updated_by(service, state.tasks_in(key)) is None:
+        return _is_kept_by_rollback(state, key, old)
     return has_data(state, service, old) and old != left_by_rollback(state, service)
+
+
+def _is_kept_by_rollback(state: State, key: ReplicaKey, old: int) -> bool:
+    """Whether a rollback restarts a database with the new image with which it has last served."""
+    service, app = state.services[key.owner], key.owner.owner
+    back = current(state, app)
+    if back is None or key.service not in upgraded_in(state, back):
+        return False
+    last, wanted = _last_served(service, state.tasks_in(key)), service.spec.task
+    has_served = last is not None and has_same_image(state.spec_of(last), wanted)
+    return has_served and not has_same_image(state.specs[key.owner, old], wanted)
+
+
+def _last_served(service: Service, tasks: Iterable[Task]) -> Task | None:
+    served = (task for task in tasks if task.served_since and not _failed_early(service, task))
+    return max(served, key=lambda task: task.id, default=None)
 
 
 def updated_by(service: Service, tasks: Iterable[Task]) -> Task | None:
     """The task which shows that its replica is updated; None if it is not."""
-    served = (task for task in tasks if task.served_since and not _failed_early(service, task))
-    last = max(served, key=lambda task: task.id, default=None)
+    last = _last_served(service, tasks)
     return last if last is not None and last.revision == service.revision else None
 
 

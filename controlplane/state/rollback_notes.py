@@ -8,7 +8,7 @@ from controlplane.state.former_revisions import data_of, is_off
 from controlplane.state.removed_work import NAMES_MAX, would_repeat
 from controlplane.state.restored import at_risk, good_before
 from controlplane.state.tables import Release, State
-from controlplane.state.upgraded_databases import upgraded_since
+from controlplane.state.upgraded_databases import upgraded_in
 from orb.lifecycle import ReleaseStatus
 from orb.spec import AppSpec
 
@@ -40,11 +40,8 @@ def note_on_kept(names: Sequence[str]) -> str:
 def note_on_left_out(state: State, back: Release) -> str:
     """Names those databases if the rollback *back* fails: they may be the cause, and an undo would
     give them their old image."""
-    then = state.releases[back.app].get(back.restores)
-    if then is None or state.rules < NOTES_RULES:
-        return ""
-    names = _listed(upgraded_since(state, back.app, then.spec, back.spec))
-    risk = f"whose data release {then.number} may no longer be able to read"
+    names = _listed(upgraded_in(state, back)) if state.rules >= NOTES_RULES else ""
+    risk = f"whose data release {back.restores} may no longer be able to read"
     return names and f"; the rollback has left out {names}, {risk}"
 
 

@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Final
 
 from controlplane.state import diffs
-from controlplane.state.tables import State
+from controlplane.state.tables import Release, State
 from orb.colocation import joined_by
 from orb.combined_specs import beside, limited
 from orb.data_folders import database_mounts, is_database_folder
@@ -31,6 +31,14 @@ def upgraded_since(state: State, app: AppKey, then: AppSpec, now: AppSpec) -> li
     ]
 
 
+def upgraded_in(state: State, release: Release) -> tuple[str, ...]:
+    """Those that *release* has kept, if it is an automatic rollback. An undo downgrades them."""
+    then = state.releases.get(release.app, {}).get(release.restores)
+    if then is None or not release.automatic:
+        return ()
+    return tuple(upgraded_since(state, release.app, then.spec, release.spec))
+
+
 def with_upgraded(now: AppSpec, back: AppSpec, names: Collection[str]) -> AppSpec:
     """The app *back* after a rollback, but with these databases as they are *now*."""
     has = diffs.by_name(now)
@@ -45,8 +53,10 @@ def with_upgraded(now: AppSpec, back: AppSpec, names: Collection[str]) -> AppSpe
 
 def has_same_image(old: TaskSpec, new: TaskSpec) -> bool:
     """Whether nothing shows another image. A tag such as `latest` moves: only the pins differ."""
-    pins = {old.container.image_digest, new.container.image_digest} - {""}
-    return old.container.image == new.container.image and len(pins) <= 1
+    before, after = old.container, new.container
+    if before.image_digest and after.image_digest:
+        return before.image_digest == after.image_digest
+    return before.image == after.image
 
 
 def _is_other_version(old: ServiceSpec, new: ServiceSpec) -> bool:

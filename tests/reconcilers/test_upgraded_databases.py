@@ -4,11 +4,13 @@ from dataclasses import replace
 
 import pytest
 
-from controlplane.state.commands import UndoRelease
+from controlplane.state.commands import RegisterNode, ReportTasks, UndoRelease
 from orb.lifecycle import ReleaseStatus
-from orb.spec import Dependency
+from orb.spec import Dependency, FailureAction
 from tests.factories import a_volume
 from tests.reconcilers.rejoin_histories import SHOP
+from tests.reconcilers.settling import failed
+from tests.reconcilers.test_renamed_nodes import silence
 from tests.reconcilers.test_rollback_notes import status
 from tests.reconcilers.test_rollback_with_dependencies import DB, MIGRATE, Shop, job, server
 
@@ -142,3 +144,46 @@ def test_status_names_it_before_it_suggests_an_undo_of_a_failed_rollback():
             "able to read; `orbctl rollout resume shop` tries again, `orbctl undo shop` goes back"
         )
     ]
+
+
+def task_of_db(shop):
+    return next(t for t in shop.toy.state.tasks.values() if t.replica.service == "db" and t.wanted)
+
+
+def test_it_stays_if_its_node_is_down_until_the_deadline_of_the_rollback():
+    shop = Shop().apply(*OLD)
+    shop.toy.apply_app(BAD, NEW)
+    shop.toy.run(8, 1_000)
+    node = task_of_db(shop).node
+    shop.toy.silent.append(node)
+    silence(shop.toy, node)
+    assert shop.play(["wait"]).toy.release()[:2] == (3, ReleaseStatus.FAILED)
+    shop.toy.do(RegisterNode(facts=shop.toy.state.nodes[shop.toy.silent.pop()].facts))
+    assert (shop.play(["wait"]).serving(), shop.toy.release()) == (
+        KEPT,
+        (3, ReleaseStatus.DONE, ""),
+    )
+
+
+def test_it_stays_if_it_crashes_before_a_paused_rollback_has_restarted_it():
+    def app(api, config, db):
+        db = replace(db, depends_on=(Dependency(service="config", restart=True),))
+        return server("api::1", api), server("config::1", config), db
+
+    shop = Shop().apply(*app("1", "1", OLD[1]))
+    shop.broken = ("config", 3)
+    task = task_of_db(shop.apply(*app("crashes", "2", NEW)))
+    assert shop.toy.release()[:2] == (3, ReleaseStatus.PAUSED)
+    shop.toy.do(ReportTasks(node=task.node, reports=(failed(task),)))
+    assert tasks_of_db(shop.play(["wait"])) == ["1", "2", "2"]
+
+
+def test_one_that_hangs_returns_at_once_if_nothing_else_would_take_it_back():
+    db = database("hangs", "redis:8")
+    db = replace(db, update=replace(db.update, failure_action=FailureAction.CONTINUE))
+    assert Shop().apply(*OLD).apply(server("api::1", "crashes"), db).serving() == RETURNED
+
+
+def test_another_tag_of_the_same_image_is_no_upgrade():
+    old, new = (with_container(one, image_digest=f"sha256:{'a' * 64}") for one in (OLD[1], NEW))
+    assert Shop().apply(OLD[0], old).apply(BAD, new).serving() == RETURNED
