@@ -12,6 +12,7 @@ from dataclasses import replace
 from typing import Final, TypeVar, cast
 
 from controlplane.api.environments import check_trust
+from controlplane.api.fixed_homes import check_fixed_homes
 from controlplane.api.kept_writers import check_kept_writers
 from controlplane.api.look import Look
 from controlplane.api.requests import app_named
@@ -70,6 +71,7 @@ async def check_declared(state: State, command: ApplyApp, request: pb.ApplyReque
     if asked := tuple(needs(command.spec)):
         check_trust(state, command.environment, command.spec, asked)
     check_volumes(state, app, command.spec)
+    check_fixed_homes(state, app, command.spec)
     check_kept_writers(state, app, command.spec, request)
     check_successors(state, app, command.spec)
     if shows_certificates(command.spec):

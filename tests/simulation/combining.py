@@ -5,6 +5,7 @@ from dataclasses import dataclass, field, replace
 from random import Random
 from typing import Final
 
+from controlplane.api.fixed_homes import check_fixed_homes
 from controlplane.api.renamed_volumes import with_known_keys
 from controlplane.state.commands import (
     Applied,
@@ -20,6 +21,7 @@ from controlplane.state.commands import (
     UndoRelease,
 )
 from controlplane.state.suitability import Suitability
+from orb.errors import Conflict
 from orb.ids import AppKey, Millis, ServiceKey
 from orb.lifecycle import Availability
 from orb.resources import Resources
@@ -182,12 +184,18 @@ class Combining(People):
     def apply(self, spec: AppSpec) -> None:
         """Declare the app; if that is refused, keep the previous one."""
         command = ApplyApp(environment=ENVIRONMENT, spec=spec)
-        command = with_known_keys(self.control.state, command)
+        state, app = self.control.state, AppKey(ENVIRONMENT, spec.name)
+        command = with_known_keys(state, command)
+        try:
+            check_fixed_homes(state, app, command.spec)
+        except Conflict:  # after a rollback, this may be the wish itself
+            self.wishes[spec.name] = as_declared(state.releases[app][state.apps[app].release].spec)
+            return
         answer = self.ask(command)
         if isinstance(answer, Applied):
             self.wishes[spec.name] = command.spec
             self.refused.pop(spec.name, None)
-        elif AppKey(ENVIRONMENT, spec.name) not in self.control.state.apps:
+        elif app not in state.apps:
             self.refused[spec.name] = None
 
     def _put(self, name: str, services: Iterable[ServiceSpec]) -> None:
