@@ -5,10 +5,10 @@ from functools import partial
 from itertools import count
 from typing import Final
 
-from controlplane.state.commands import RemoveNode, RenameNode, SetAvailability
+from controlplane.state.commands import RemoveNode, RenameNode, RestartServices, SetAvailability
 from controlplane.state.tables import State
-from orb.ids import NodeName
-from orb.lifecycle import Availability
+from orb.ids import NodeName, TaskId
+from orb.lifecycle import Availability, TaskState
 from tests.simulation import mixed
 from tests.simulation.agents import Agent
 from tests.simulation.life import Outcome, compare_servers, outcome_of
@@ -53,6 +53,9 @@ class Renames:
         self._former: list[NodeName] = []
         self._asked: RenameNode | None = None
         world.watchers.insert(0, self._follow)  # before the checks
+        self._removed: set[TaskId] = set()
+        """Tasks that had ended when a rename removed their containers."""
+        world.clockwork.every(mixed.LOOK_MS, self._restart_without_mounts)
 
     def plan(self, within_ms: int) -> None:
         """Let renames happen one after the other, and all within this time."""
@@ -116,6 +119,18 @@ class Renames:
         self._rename_machine(self._asked.node, self._asked.name)
         self._former.append(self._asked.node)
 
+    def _restart_without_mounts(self) -> None:
+        """Do what the agent advises if a task needs the mounts of a removed container."""
+        state = self._world.control.state
+        for task in [one for one in state.tasks.values() if one.state is TaskState.PREPARING]:
+            gone = {*task.beside} & self._removed & state.tasks.keys()
+            if gone and task.wanted:
+                self._removed -= gone
+                joiners = (one for one in state.tasks.values() if gone & {one.id, *one.beside})
+                names = tuple(sorted({one.replica.service for one in joiners}))
+                app = task.replica.owner.owner
+                self._world.people.ask(RestartServices(app=app, services=names))
+
     def _tell_checks(self, old: NodeName, new: NodeName) -> None:
         for rename in self._world.on_rename:
             rename(old, new)
@@ -124,6 +139,8 @@ class Renames:
         world = self._world
         agent = world.agents[new] = world.agents.pop(old)
         world.control.hung_up(agent)
+        tasks = filter(None, map(world.control.state.tasks.get, agent.containers))
+        self._removed.update(one.id for one in tasks if one.state is TaskState.STOPPED)
         agent.containers.clear()  # `orb-agent leave`
         agent.facts = replace(agent.facts, name=new)
         if old in world.proxies:
