@@ -63,12 +63,13 @@ def _joins_full_node(state: State, spec: TaskSpec, task: Task) -> bool:
 
 def _gets_data_on_unfit_node(state: State, service: Service, task: Task) -> bool:
     """Whether the successor gets a volume with an explicit name that the replica of another app
-    with the same number has had at its home, which suits the successor but does not answer or
-    has no room or place for it."""
+    with the same number has had at its home, which suits the successor but does not answer, has
+    no room or place for it, or is not the node with the data of its sidecars."""
     new = _explicit_names(service.spec.task) - _explicit_names(state.spec_of(task))
     return bool(new) and any(
         (
             node.status is not NodeStatus.READY
+            or not {*_homes_of_joined(state, task.replica)} <= {None, node.name}
             or not _has_room(state, service.spec.task, task.replica, node)
             or not has_place(state, service.spec.task, task, node, task.replica)
         )
@@ -395,6 +396,5 @@ def _node_of_old_folders(state: State, task: Task) -> NodeName | None:
 
 
 def replicas_in_service(tasks: Iterable[Task], task: Task) -> int:
-    """The number of replicas of its service among these tasks, without those that were told to
-    stop."""
+    """The number of replicas of its service that have a wanted task among these."""
     return len({t.replica for t in tasks if t.wanted and t.replica.owner == task.replica.owner})

@@ -15,6 +15,7 @@ from orb.spec import Dependency, Placement, Port, PublishMode, ServiceSpec, Volu
 from orb.work import Report
 from tests.reconcilers.test_joiners import SIDE, WEB, Real
 from tests.reconcilers.test_waiting_for_named_volume import EXTERNAL, FILES, PGDATA, apply, service
+from tests.simulation.features import with_container
 from tests.simulation.fitting import fits_nowhere
 from tests.simulation.placements import may_go
 
@@ -48,6 +49,20 @@ def test_a_taken_port_on_the_node_with_the_volume_of_another_app(
     cluster.run(10)
     apply(cluster, "shop", with_port(service("db", PGDATA), port))
     assert is_excused(cluster, "db/1") is expected
+
+
+@pytest.mark.parametrize(("where", "expected"), [("==n2", True), ("==n1", False)])
+def test_data_of_a_sidecar_apart_from_the_volume_of_another_app(
+    where: str, *, expected: bool
+) -> None:
+    mounts = service("side", FILES).task.container.mounts
+    cluster, side = Real(), with_container(SIDE, mounts=mounts)
+    apply(cluster, "shop", service("web"), replace(side, replicas=1))
+    cluster.run(10)
+    apply(cluster, "blog", service("store", PGDATA, where=where))
+    cluster.run(10)
+    apply(cluster, "shop", service("web", PGDATA), replace(side, replicas=1))
+    assert is_excused(cluster, "web/1") is expected
 
 
 @pytest.mark.parametrize(("most", "expected"), [(1, True), (2, False)])
