@@ -28,11 +28,8 @@ def fits_nowhere(state: State, service: Service, task: Task) -> bool:
         return True
     if home is not None and most and len(there) > most:
         return True
-    if home is not None and has_data_elsewhere(state, service, task, home):
-        return True
-    if home is not None and _returns_to_copy_apart(state, service, task, home):
-        return True
-    if home is not None and _follows_stopped_replica(state, service, task, home):
+    obstacles = (has_data_elsewhere, _returns_to_copy_apart, _follows_stopped_replica)
+    if home is not None and any(each(state, service, task, home) for each in obstacles):
         return True
     if most and len(state.replicas_in(service.key)) > most * _nodes_of_shared_data(state, service):
         return True
@@ -110,12 +107,12 @@ def _has_no_node_with_its_sharers(state: State, key: ReplicaKey) -> bool:
 
 
 def _has_no_room_with_its_sharers(state: State, key: ReplicaKey) -> bool:
-    """Whether it is one of several replicas that must stop for a new shared volume, and no node has
-    room for their successors together, even after all have stopped. Sharers that have served and
-    now wait for a node need their room too."""
+    """Whether it is one of several replicas that must stop for a new shared volume, and no node
+    suits their successors and has room for them together, even after all have stopped. Sharers that
+    have served and now wait for a node count too."""
     keys = (key, *colocation.sharing(state, key))
     due = {
-        one: service.spec.task.reservations
+        one: service.spec.task
         for one in keys
         if (service := state.services[one.owner]).is_open
         for task in state.tasks_in(one)
@@ -129,8 +126,10 @@ def _has_no_room_with_its_sharers(state: State, key: ReplicaKey) -> bool:
         others = (task for task in state.tasks_at(node) if task.replica not in due)
         return sum((state.spec_of(task).reservations for task in others), Resources())
 
-    needed = sum(due.values(), Resources())
+    needed = sum((one.reservations for one in due.values()), Resources())
+    suits = Suitability(state.nodes).suits
     nodes = (node for node in state.nodes.values() if node.schedulable)
+    nodes = (n for n in nodes if all(suits(one.placement, n.name) for one in due.values()))
     return not any(needed.fits(node.facts.capacity - held(node.name)) for node in nodes)
 
 

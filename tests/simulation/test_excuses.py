@@ -159,3 +159,13 @@ def test_new_sharers_for_which_no_node_has_room_together(cpus: int, *, expected:
     cluster.apply_all(decide(View(state=cluster.state, heard=cluster.heard), cluster.now))
     assert oldest(cluster, "db/1").revision == 1
     assert is_excused(cluster, "db/1") is expected
+
+
+@pytest.mark.parametrize(("where", "expected"), [("==n2", True), ("==n1", False)])
+def test_sharers_of_a_new_volume_that_no_node_suits_together(where: str, *, expected: bool) -> None:
+    cluster = Real()
+    apply(cluster, "shop", service("a", where=where), service("db", where="==n1"))
+    cluster.run(10)
+    apply(cluster, "shop", service("a", FILES, where=where), service("db", FILES, where="==n1"))
+    cluster.run(30)
+    assert is_excused(cluster, "db/1") is expected
