@@ -31,6 +31,7 @@ from cli.read_notes import unread
 from cli.release_output import printing_releases
 from cli.release_state import ReleaseState, continued_by, is_scaled_again, successor
 from cli.rollbacks import Declared, warn_of_lost_parts
+from cli.rolled_back_data import checking_rollbacks
 from cli.safe_output import outlast_readers
 from cli.scope import SCOPE, Scope, timeout_option, with_scope
 from cli.screen import Screen, messages_to_stderr, note
@@ -253,9 +254,8 @@ async def _as_declared(
             client, request, seen, seconds, is_late=late, check=declared.check_before
         )
     await warn_of_ignored_settings(client, request.environment, declared.spec)
-    await report_and_wait(client, request.environment, [applied], seconds, output)
-    if seconds is not None:
-        await declared.check_after(client, request.environment)
+    async with checking_rollbacks(client, request.environment, declared, waits=seconds is not None):
+        await report_and_wait(client, request.environment, [applied], seconds, output)
 
 
 async def _as_planned(
@@ -270,9 +270,8 @@ async def _as_planned(
     if fetch:
         await fetch_images(client, question(request, base))
     applied = await apply_planned(client, request, base, seconds, check=declared.check_before)
-    await report_and_wait(client, request.environment, [applied], seconds, output)
-    if seconds is not None:
-        await declared.check_after(client, request.environment)
+    async with checking_rollbacks(client, request.environment, declared, waits=seconds is not None):
+        await report_and_wait(client, request.environment, [applied], seconds, output)
 
 
 def load_manifest(

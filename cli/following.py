@@ -264,6 +264,10 @@ async def _not_running(client: "Client", known: ReleaseState) -> OrbError:
     lines = [what, *await last_log_lines(client, known)]
     again = " ".join(f"{known.app}.{view.service}" for view in failing)
     remedy = f"see `orbctl describe {known.app}`; `orbctl restart {again}` tries again at once"
+    undo, before = known.release, known.number - 1
+    was_done = any(one.number == before and one.status == "done" for one in known.releases or ())
+    if undo is not None and undo.current and undo.restores and not undo.automatic and was_done:
+        remedy += f", `orbctl undo {known.app} {before}` reverts this undo"
     return Failed("\n  ".join(lines), remedy=remedy)
 
 
@@ -293,7 +297,8 @@ async def _follow_rollback(
     failures = "; ".join(plain(view.failure) for view in way.rollouts or () if view.failure)
     why = failures if outcome(way) == "down" else _why(way)
     name = f"release {back.number}, the return to release {back.restores}"
-    return [f"{name}, is {outcome(way)}: {why}"]
+    logged = await last_log_lines(client, way) if _failed_replica_name(way) else []
+    return [f"{name}, is {outcome(way)}: {why}", *logged]
 
 
 async def last_log_lines(client: "Client", known: ReleaseState) -> list[str]:

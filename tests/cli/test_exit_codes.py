@@ -352,3 +352,18 @@ def test_a_rollback_whose_version_crashes_says_why(orbctl: Orbctl, cluster: Fake
     ]
     lines = orbctl("wait", "--release", "2").stderr.splitlines()
     assert lines[-2] == f"  release 3, the return to release 1, is down: {DOWN.failure}"
+
+
+@pytest.mark.parametrize(
+    ("before", "more"), [("done", ", `orbctl undo shop 2` reverts this undo"), ("failed", "")]
+)
+def test_an_undo_whose_version_crashes_names_the_way_back(
+    orbctl: Orbctl, cluster: FakeCluster, before: str, more: str
+) -> None:
+    it_is_down(cluster)
+    cluster.rollouts = [replace(DOWN, release=3)]
+    undone = a_release_view(2, status=before, current=False)
+    cluster.releases = [a_release_view(3, restores=1), undone]
+    assert orbctl("wait").stderr.splitlines()[-1] == (
+        f"  → see `orbctl describe shop`; `orbctl restart shop.web` tries again at once{more}"
+    )
