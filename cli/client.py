@@ -49,6 +49,7 @@ from orb.cluster import (
 )
 from orb.errors import InvalidInput, NotFound, Unavailable
 from orb.lifecycle import Availability
+from orb.log_batches import unpacked
 from orb.spec import AppSpec
 from orb.v1 import control_pb2 as pb
 from orb.v1 import types_pb2
@@ -180,8 +181,7 @@ class Client:
             try:
                 async for message in self.channels.stream("Logs", request, types_pb2.LogLine):
                     begun = True
-                    line = to_record(message, LogLine)
-                    if received.is_new(line):
+                    for line in filter(received.is_new, unpacked(to_record(message, LogLine))):
                         yield line
             except (Unavailable, Unreachable):
                 until = now() + RETURN_S if begun else until

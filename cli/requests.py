@@ -142,4 +142,5 @@ def logs_request(query: LogQuery, received: ReceivedLog) -> pb.LogsRequest:
         task_since=received.task_since,
         with_positions=query.follow,
         origin=received.origin,
+        with_batches=True,
     )

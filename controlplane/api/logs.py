@@ -15,6 +15,7 @@ from orb.concurrency import first_error
 from orb.errors import Conflict, InvalidInput, NotFound, OrbError, Unavailable
 from orb.ids import Millis, ReplicaKey, TaskId
 from orb.lifecycle import NodeStatus
+from orb.log_batches import packed
 from orb.resumable_stream import ORIGIN, START, ReceivedLines
 from orb.v1 import agent_pb2
 from orb.v1 import control_pb2 as pb
@@ -102,8 +103,9 @@ class LogReader:
                 else:
                     self._merge.finish()
                 async for line in self._merge.lines():
-                    self._said += line.stream != START
-                    await write(line)
+                    lines = self._merge.batch(line) if self._request.with_batches else [line]
+                    self._said += sum(one.stream != START for one in lines)
+                    await write(packed(lines))
         except (
             BaseExceptionGroup
         ) as errors:  # Python 3.11.2 puts what `except*` raises into a group

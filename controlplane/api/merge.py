@@ -14,6 +14,9 @@ LINES_WAITING_MAX: Final = 2_000
 """Lines of one task that are buffered; at the limit, reading that task pauses."""
 CHARACTERS_WAITING_MAX: Final = 2 * 1024 * 1024
 """Characters of one task that are buffered; at the limit, reading that task pauses."""
+BATCH_LINES_MAX: Final = 200
+BATCH_CHARACTERS_MAX: Final = 32 * 1024
+"""A longer line is sent alone."""
 LATENESS_S: Final = 0.3
 """How long a line waits for older lines of other tasks while following, in seconds."""
 
@@ -97,6 +100,17 @@ class Merge:
                 return
             else:
                 await self._wait_for_news(wait_s)
+
+    def batch(self, first: LogLine) -> list[LogLine]:
+        """The line that was just yielded, and those that can follow it without waiting."""
+        lines, characters = [first], len(first.text)
+        while len(lines) < BATCH_LINES_MAX and self._wait_s() == 0:
+            following, _, _ = self._sources[self._heads[0][1]].lines[0]
+            characters += len(following.text)
+            if characters > BATCH_CHARACTERS_MAX:
+                break
+            lines.append(self._take())
+        return lines
 
     def _take(self) -> LogLine:
         _, number = heapq.heappop(self._heads)

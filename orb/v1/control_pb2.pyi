@@ -679,7 +679,7 @@ class HistoryPoint(_message.Message):
     def __init__(self, at: _Optional[int] = ..., length_ms: _Optional[int] = ..., value: _Optional[float] = ...) -> None: ...
 
 class LogsRequest(_message.Message):
-    __slots__ = ("environment", "name", "tail", "since", "follow", "task", "previous", "resumed", "task_since", "with_positions", "origin")
+    __slots__ = ("environment", "name", "tail", "since", "follow", "task", "previous", "resumed", "task_since", "with_positions", "origin", "with_batches")
     class TaskSinceEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -698,6 +698,7 @@ class LogsRequest(_message.Message):
     TASK_SINCE_FIELD_NUMBER: _ClassVar[int]
     WITH_POSITIONS_FIELD_NUMBER: _ClassVar[int]
     ORIGIN_FIELD_NUMBER: _ClassVar[int]
+    WITH_BATCHES_FIELD_NUMBER: _ClassVar[int]
     environment: str
     name: str
     tail: int
@@ -709,7 +710,8 @@ class LogsRequest(_message.Message):
     task_since: _containers.ScalarMap[str, int]
     with_positions: bool
     origin: LogOrigin
-    def __init__(self, environment: _Optional[str] = ..., name: _Optional[str] = ..., tail: _Optional[int] = ..., since: _Optional[int] = ..., follow: _Optional[bool] = ..., task: _Optional[str] = ..., previous: _Optional[bool] = ..., resumed: _Optional[bool] = ..., task_since: _Optional[_Mapping[str, int]] = ..., with_positions: _Optional[bool] = ..., origin: _Optional[_Union[LogOrigin, _Mapping]] = ...) -> None: ...
+    with_batches: bool
+    def __init__(self, environment: _Optional[str] = ..., name: _Optional[str] = ..., tail: _Optional[int] = ..., since: _Optional[int] = ..., follow: _Optional[bool] = ..., task: _Optional[str] = ..., previous: _Optional[bool] = ..., resumed: _Optional[bool] = ..., task_since: _Optional[_Mapping[str, int]] = ..., with_positions: _Optional[bool] = ..., origin: _Optional[_Union[LogOrigin, _Mapping]] = ..., with_batches: _Optional[bool] = ...) -> None: ...
 
 class LogOrigin(_message.Message):
     __slots__ = ("since", "tailed", "skipped")
