@@ -4,12 +4,12 @@ from contextlib import asynccontextmanager, suppress
 from typing import TYPE_CHECKING
 
 from cli.apply_release import Seen, current_app
-from cli.formatting import listed, plain
+from cli.formatting import plain
 from cli.older_servers import changed_parts, failed_replica
 from cli.queries import Failed
-from orb.data_folders import database_mounts
+from orb.data_folders import database_mounts, exchanged_storage
 from orb.errors import OrbError
-from orb.spec import MountKind, ServiceSpec
+from orb.spec import ServiceSpec
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
@@ -47,26 +47,18 @@ def _remedies(declared: "Declared", now: Seen) -> "Iterator[str]":
         old = restored.get(new.name)
         if old is None or not (new.replicas or new.is_global):
             continue
-        has, had = _storage(old), _storage(new)
-        if has - had and had - has:
-            former, left = (plain(listed(sorted(names))) for names in (has - had, had - has))
+        if exchanged := exchanged_storage(new.task, old.task):
+            left, former = map(plain, exchanged)
             yield (
                 f"{new.name} returns to {former}. If it has run with {left}, each may have writes "
                 "that the other lacks: compare them before you correct the cause and apply again"
             )
-        elif has and new.name == failing and _image(old) != _image(new):
+        elif database_mounts(old.task) and new.name == failing and _image(old) != _image(new):
             yield (
                 f"{new.name} fails with its former image. If {plain(new.task.container.image)} has "
                 "converted the data, keep that image, correct the cause and apply again, or "
                 "restore a backup"
             )
-
-
-def _storage(service: ServiceSpec) -> set[str]:
-    return {
-        f"the {'folder' if one.kind is MountKind.BIND else 'volume'} {one.own_name or one.source}"
-        for one in database_mounts(service.task)
-    }
 
 
 def _image(service: ServiceSpec) -> str:

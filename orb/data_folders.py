@@ -73,6 +73,20 @@ def database_mounts(task: TaskSpec) -> list[Mount]:
     return [*_of_server(task, MountKind.VOLUME), *_of_server(task, MountKind.BIND)]
 
 
+def exchanged_storage(before: TaskSpec, after: TaskSpec) -> tuple[str, str] | None:
+    """The volumes and folders that a database leaves, and those that it gets instead, in words."""
+    had, has = _storage(before), _storage(after)
+    left, gained = (", ".join(sorted(names)) for names in (had - has, has - had))
+    return (left, gained) if left and gained else None
+
+
+def _storage(task: TaskSpec) -> set[str]:
+    return {
+        f"the {'folder' if one.kind is MountKind.BIND else 'volume'} {one.own_name or one.source}"
+        for one in database_mounts(task)
+    }
+
+
 def is_database_folder(task: TaskSpec, target: str) -> bool:
     """Whether it surely has a database in an unnamed volume at *target*."""
     container = task.container

@@ -8,6 +8,7 @@ from controlplane.state.rollback_notes import (
     is_safe_to_start,
     note_on_kept,
     note_on_stopped,
+    notes_on_storage,
     stopped_since,
 )
 from controlplane.state.tables import Release, State
@@ -22,6 +23,8 @@ def not_restored(state: State, back: Release) -> str:
     option, spared = option_for(state, back.app.environment), listed([*spared_by(state, back)])
     kept = spared and f"; the rollback keeps {spared}, which release {then.number} did not run"
     kept += note_on_kept(upgraded_in(state, back))
+    failed = state.releases[back.app].get(back.number - 1, back)
+    kept += "".join(f"; {note}" for note in notes_on_storage(failed.spec, back.spec).values())
     if stopped := note_on_stopped(state, then, back.spec):
         stopped += _how_to_start(state, then, back, option)
     return kept + stopped + note_of_rollback(state, then, back.spec, option)

@@ -72,6 +72,6 @@ def _has_worked(survey: Survey, task: Task) -> bool:
 def _may_be_converting(state: State, task: Task) -> bool:
     """Whether it is a first attempt that is under way, and that is taken back if it fails."""
     action = state.services[task.replica.owner].spec.update.failure_action
-    is_active = task.state >= TaskState.STARTING and not task.ended
+    is_active = task.state >= TaskState.ASSIGNED and not task.ended  # reports come late
     is_first = not state.replicas[task.replica].failures
     return is_active and is_first and (task.ready or action is not FailureAction.CONTINUE)

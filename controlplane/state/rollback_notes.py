@@ -9,6 +9,7 @@ from controlplane.state.removed_work import NAMES_MAX, would_repeat
 from controlplane.state.restored import at_risk, good_before
 from controlplane.state.tables import Release, State
 from controlplane.state.upgraded_databases import upgraded_in
+from orb.data_folders import exchanged_storage
 from orb.lifecycle import ReleaseStatus
 from orb.spec import AppSpec
 
@@ -60,6 +61,29 @@ def note_on_upgraded(state: State, good: Release | None, now: Release) -> str:
         "is down, unless a later release or `scale` fails: apply a corrected version"
         f"{undo if has_data else ''}"
     )
+
+
+def notes_on_data(state: State, now: AppSpec, then: AppSpec) -> Iterator[str]:
+    """Messages of an undo about data that an older version lacks, or may be unable to read."""
+    before = diffs.by_name(now)
+    moved = notes_on_storage(now, then) if state.rules >= NOTES_RULES else {}
+    for service in then.services:
+        old = before.get(service.name)
+        is_other = old is not None and old.task.container.image != service.task.container.image
+        if service.name in moved:
+            yield f"warning: {moved[service.name]}"
+        elif is_other and service.is_stateful:
+            yield f"{service.name}: its data is not undone, and stays as it is"
+
+
+def notes_on_storage(now: AppSpec, then: AppSpec) -> dict[str, str]:
+    """A message for each database that returns to another volume or folder, by its name."""
+    has = diffs.by_name(now)
+    return {
+        one.name: f"{one.name} returns to {found[1]}, which may lack its writes to {found[0]}"
+        for one in then.services
+        if one.name in has and (found := exchanged_storage(has[one.name].task, one.task))
+    }
 
 
 def is_safe_to_start(state: State, then: Release, name: str) -> bool:

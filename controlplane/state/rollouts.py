@@ -47,6 +47,7 @@ from controlplane.state.rollback_notes import (
     note_on_left_out,
     note_on_stopped,
     note_on_upgraded,
+    notes_on_data,
 )
 from controlplane.state.spared_databases import note_on_spared, runs_on, with_spared
 from controlplane.state.stamp import Stamp
@@ -113,7 +114,7 @@ def _restore(
     late = externals.outdated(state, command.app.environment, spec)
     then = spec if state.rules >= IGNORES_NOTATION_RULES else found.spec
     stays = _note_on_version(state, now, replace(found, spec=then)) if command.to is None else ()
-    data = _notes_on_data(now.spec, found.spec)
+    data = notes_on_data(state, now.spec, found.spec)
     return replace(made, details=(*made.details, *work, *data, *late, *stays))
 
 
@@ -156,16 +157,6 @@ def _note_on_version(state: State, now: Release, found: Release) -> Iterator[str
         if others:
             back = f"`orbctl undo {now.app.app} {max(others)}` goes back from it"
             yield f"only replicas were undone, the version stays: {back}"
-
-
-def _notes_on_data(now: AppSpec, then: AppSpec) -> Iterator[str]:
-    """Messages about data that an older version may be unable to read."""
-    before = diffs.by_name(now)
-    for service in then.services:
-        old = before.get(service.name)
-        is_other = old is not None and old.task.container.image != service.task.container.image
-        if is_other and service.is_stateful:
-            yield f"{service.name}: its data is not undone, and stays as it is"
 
 
 def roll_back(state: State, stamp: Stamp, command: RollBack) -> Answer:

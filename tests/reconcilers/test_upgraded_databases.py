@@ -5,8 +5,9 @@ from dataclasses import replace
 import pytest
 
 from controlplane.state.commands import RegisterNode, ReportTasks, UndoRelease
-from orb.lifecycle import ReleaseStatus
+from orb.lifecycle import ReleaseStatus, TaskState
 from orb.spec import Dependency, FailureAction
+from orb.work import Report
 from tests.factories import a_volume
 from tests.reconcilers.rejoin_histories import SHOP
 from tests.reconcilers.settling import failed
@@ -187,3 +188,25 @@ def test_one_that_hangs_returns_at_once_if_nothing_else_would_take_it_back():
 def test_another_tag_of_the_same_image_is_no_upgrade():
     old, new = (with_container(one, image_digest=f"sha256:{'a' * 64}") for one in (OLD[1], NEW))
     assert Shop().apply(OLD[0], old).apply(BAD, new).serving() == RETURNED
+
+
+def test_it_stays_if_its_start_has_not_been_reported_yet():
+    shop = Shop().apply(*OLD)
+    run = shop.toy.behaviour
+    preparing = Report(task=0, state=TaskState.PREPARING)
+    shop.toy.behaviour = lambda t: (
+        replace(preparing, task=t.id) if shop.version(t) == "2" else run(t)
+    )
+    shop.toy.apply_app(server("api::1", "crashes"), NEW)
+    shop.toy.run(20, 1_000)
+    assert (shop.toy.release()[0], shop.play(["wait"]).serving()) == (3, KEPT)
+
+
+def test_a_return_to_the_former_volume_names_the_writes_that_are_missing():
+    moved = with_container(NEW, mounts=(a_volume("new"),))
+    note = "db returns to the volume data, which may lack its writes to the volume new"
+    shop = Shop().apply(*OLD).apply(BAD, moved)
+    assert status(shop) == [
+        f"shop: release 3 returned to release 1 because release 2 failed; {note}"
+    ]
+    assert shop.apply(OLD[0], moved).toy.do(UndoRelease(app=SHOP)).details[-1] == f"warning: {note}"
