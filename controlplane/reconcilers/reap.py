@@ -13,7 +13,7 @@ from controlplane.reconcilers.replica_tasks import (
     repeats_work,
 )
 from controlplane.reconcilers.survey import Survey
-from controlplane.reconcilers.updated import updated_by
+from controlplane.reconcilers.updated import shows_update
 from controlplane.state.commands import ReapReplicas, ReapTasks
 from controlplane.state.finishing import is_meant_to_end
 from controlplane.state.former_revisions import good_revisions, left_by_rollback, retained_revision
@@ -65,7 +65,8 @@ def _of_use(survey: Survey, place: Place) -> Sequence[Task | None]:
     left = left_by_rollback(survey.state, place.service)
     before = next((task for task in reversed(place.ended) if task.revision == left), None)
     late = next((task for task in reversed(place.ended) if task.never_ready), None)
-    updated = updated_by(place.service, place.ended) if place.service.stops_first else None
+    service = place.service
+    updated = shows_update(survey.state, service, place.ended) if service.stops_first else None
     is_given_up = release.status is ReleaseStatus.PAUSED and has_used_up_attempts(place, survey.now)
     given_up = place.last if is_given_up else None
     return _last_good(survey, place), done, before, late, updated, given_up

@@ -38,6 +38,13 @@ def _is_kept_by_rollback(state: State, key: ReplicaKey, old: int) -> bool:
     return has_served and not has_same_image(state.specs[key.owner, old], wanted)
 
 
+def shows_update(state: State, service: Service, tasks: Iterable[Task]) -> Task | None:
+    """The task that `keeps_new_version` needs, also after many that have failed."""
+    back = current(state, service.key.owner)
+    is_kept = back is not None and service.key.service in upgraded_in(state, back)
+    return _last_served(service, tasks) if is_kept else updated_by(service, tasks)
+
+
 def _last_served(service: Service, tasks: Iterable[Task]) -> Task | None:
     served = (task for task in tasks if task.served_since and not _failed_early(service, task))
     return max(served, key=lambda task: task.id, default=None)

@@ -177,6 +177,10 @@ def test_it_stays_if_it_crashes_before_a_paused_rollback_has_restarted_it():
     assert shop.toy.release()[:2] == (3, ReleaseStatus.PAUSED)
     shop.toy.do(ReportTasks(node=task.node, reports=(failed(task),)))
     assert tasks_of_db(shop.play(["wait"])) == ["1", "2", "2"]
+    run = shop.toy.behaviour
+    shop.toy.behaviour = lambda t: failed(t) if shop.version(t) == "2" else run(t)
+    shop.toy.run(60, 1_000)
+    assert shop.serving() == {"api": "1", "config": "1"}
 
 
 def test_one_that_hangs_returns_at_once_if_nothing_else_would_take_it_back():
