@@ -6,7 +6,7 @@ import pytest
 
 from controlplane.state.commands import RegisterNode, ReportTasks, UndoRelease
 from orb.lifecycle import ReleaseStatus, TaskState
-from orb.spec import Dependency, FailureAction
+from orb.spec import Dependency, FailureAction, Mode, Port
 from orb.work import Report
 from tests.factories import a_volume
 from tests.reconcilers.rejoin_histories import SHOP
@@ -214,3 +214,38 @@ def test_a_return_to_the_former_volume_names_the_writes_that_are_missing():
         f"shop: release 3 returned to release 1 because release 2 failed; {note}"
     ]
     assert shop.apply(OLD[0], moved).toy.do(UndoRelease(app=SHOP)).details[-1] == f"warning: {note}"
+
+
+def test_it_returns_if_it_fails_the_release_itself_after_one_replica_has_worked():
+    shop = Shop().apply(OLD[0], replace(OLD[1], replicas=2))
+    run = shop.toy.behaviour
+    shop.toy.behaviour = lambda t: failed(t) if (t.replica.number, t.revision) == (2, 2) else run(t)
+    shop.toy.apply_app(OLD[0], replace(NEW, replicas=2))
+    shop.toy.run(60, 1_000)
+    assert "2" in tasks_of_db(shop)
+    assert (shop.serving(), shop.toy.release()) == (RETURNED, (3, ReleaseStatus.DONE, ""))
+
+
+def test_it_returns_if_it_was_ready_only_for_moments():
+    shop = Shop().apply(*OLD)
+    run = shop.toy.behaviour
+    shop.toy.behaviour = lambda t: failed(t) if t.ready and shop.version(t) == "2" else run(t)
+    shop.toy.apply_app(server("api::1", "crashes"), NEW)
+    shop.toy.run(60, 1_000)
+    assert (shop.serving(), shop.toy.release()) == (RETURNED, (3, ReleaseStatus.DONE, ""))
+
+
+@pytest.mark.parametrize(
+    ("change", "db"), [({"replicas": 2}, NEW), ({"mode": Mode.GLOBAL}, OLD[1])]
+)
+def test_its_number_and_mode_return(change, db):
+    shop = Shop().apply(*OLD).apply(BAD, replace(NEW, **change))
+    assert shop.toy.state.releases[SHOP][3].spec.services == (OLD[0], db)
+
+
+def test_it_returns_if_it_has_taken_the_port_of_a_service_that_returns():
+    ports = (Port(target=80, published=8080),)
+    api, db = (replace(one, task=replace(one.task, ports=ports)) for one in (OLD[0], NEW))
+    back = Shop().apply(api, OLD[1]).apply(BAD, db).toy.state.releases[SHOP][3]
+    assert back.spec.services == (api, OLD[1])
+    assert "the new version of db cannot stay: " in back.reason
