@@ -278,7 +278,7 @@ def may_go(state: State, task: Task, node: Node) -> bool:
         home = None if replica is None or not service.is_stateful else replica.home
         suits = suitability.suits(service.spec.task.placement, node.name)
         at = {home} if home else nodes_with_its_data(state, key)
-        if (at and node.name not in at) or not suits:
+        if (at and node.name not in at) or not suits or _has_anonymous_data_apart(state, key, node):
             return False
         needed += service.spec.task.reservations
     is_too_much = _exceed_the_most(state, node, (task.replica, *members))
@@ -288,6 +288,16 @@ def may_go(state: State, task: Task, node: Node) -> bool:
         if node.name in nodes and key != task.replica and key not in members:
             needed += state.services[key.owner].spec.task.reservations
     return needed.fits(node.facts.capacity - state.reserved[node.name])
+
+
+def _has_anonymous_data_apart(state: State, key: ReplicaKey, node: Node) -> bool:
+    """Whether a named volume may lead it to the node, but it has left an anonymous one only on
+    other nodes."""
+    spec = state.services[key.owner].spec.task
+    folders = (one.target for one in spec.container.mounts if one.kind is MountKind.ANONYMOUS)
+    data = {f"{key.environment}.{key.app}.{key.name} {folder}" for folder in folders}
+    left = {name for each in state.nodes.values() for name in data.intersection(each.left)}
+    return bool(spec.local_volumes and left.difference(node.left))
 
 
 def _leaves_room_to_return(state: State, task: Task, node: Node) -> bool:

@@ -11,7 +11,16 @@ from controlplane.state.tables import State, Task
 from controlplane.state.view import View
 from orb.ids import AppKey, NodeName
 from orb.lifecycle import TaskState
-from orb.spec import Dependency, Placement, Port, PublishMode, ServiceSpec, VolumeSpec
+from orb.spec import (
+    Dependency,
+    Mount,
+    MountKind,
+    Placement,
+    Port,
+    PublishMode,
+    ServiceSpec,
+    VolumeSpec,
+)
 from orb.work import Report
 from tests.reconcilers.test_joiners import SIDE, WEB, Real
 from tests.reconcilers.test_waiting_for_named_volume import EXTERNAL, FILES, PGDATA, apply, service
@@ -169,3 +178,30 @@ def test_sharers_of_a_new_volume_that_no_node_suits_together(where: str, *, expe
     apply(cluster, "shop", service("a", FILES, where=where), service("db", FILES, where="==n1"))
     cluster.run(30)
     assert is_excused(cluster, "db/1") is expected
+
+
+@pytest.mark.parametrize(("left_on", "expected"), [("n2", []), ("n1", ["n1"])])
+def test_anonymous_data_apart_from_a_shared_volume(left_on: str, expected: list[str]) -> None:
+    def db(*volumes: VolumeSpec, where: str = "") -> ServiceSpec:
+        spec = service("db", *volumes, where=where)
+        own = Mount(kind=MountKind.ANONYMOUS, target="/d")
+        return with_container(spec, mounts=(*spec.task.container.mounts, own))
+
+    def runs(task: Task) -> Report | None:
+        if task.ready or task.replica.service != "db":
+            return None
+        return Report(task=task.id, state=TaskState.RUNNING, ready=True, keeps=("/d",))
+
+    cluster, sharer = Real(behaviour=runs), service("a", FILES, where="==n1")
+    apply(cluster, "shop", db(where=f"=={left_on}"))
+    cluster.run(10)
+    cluster.do(DeleteApp(app=AppKey("default", "shop")))
+    cluster.run(10)
+    apply(cluster, "shop", sharer)
+    cluster.run(10)
+    apply(cluster, "shop", sharer, db(FILES))
+    for _ in range(3):
+        cluster.apply_all(decide(View(state=cluster.state, heard=cluster.heard), cluster.now))
+    assert allowed(cluster, "db/1") == expected
+    cluster.run(10)
+    assert cluster.where("db/1") == (expected or ["-"])
