@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Sequence
 
 from controlplane.reconcilers.absent_nodes import awaited_nodes
+from controlplane.reconcilers.allowed_failures import failed_replicas, may_fail
 from controlplane.reconcilers.awaited_databases import unless_it_loses_one
 from controlplane.reconcilers.deadlines import is_at_work, overdue, result_awaited_until
 from controlplane.reconcilers.delay_reasons import may_end, why_late
@@ -17,7 +18,6 @@ from controlplane.reconcilers.failing import (
     joins_failed,
     may_relapse,
     relapse,
-    was_added,
     why_failed,
 )
 from controlplane.reconcilers.fitting import finds_data
@@ -33,9 +33,7 @@ from controlplane.reconcilers.split_data import why_it_cannot_join
 from controlplane.reconcilers.steps import (
     BAKES_MAX,
     newest_ready,
-    proven,
     settling_ms,
-    size,
     wanted_new,
     watched_until,
 )
@@ -104,8 +102,8 @@ def _end(survey: Survey, release: Release, services: Sequence[Service]) -> SetRe
     """The release is done if no more replicas failed than the services allow."""
     allowed = ""
     for service in services:
-        failing = _failed_replicas(survey, release, service)
-        if failing and len(failing) > _may_fail(survey, service):
+        failing = failed_replicas(survey, release, service)
+        if failing and len(failing) > may_fail(survey, service):
             return _ruling(release, ReleaseStatus.FAILED, why_failed(release, failing[0]))
         if failing:
             allowed = f"as many may: {why_failed(release, failing[0]).why}"
@@ -305,11 +303,11 @@ def _failures(
 ) -> Iterator[tuple[Service, Failure]]:
     """The services with too many failed replicas, or whose new revision serves worse."""
     for service in services:
-        failing = _failed_replicas(survey, release, service)
+        failing = failed_replicas(survey, release, service)
         if service.spec.update.failure_action is FailureAction.CONTINUE:
             if failing and is_in_steps(service) and len(failing) >= wanted_new(survey, service):
                 yield service, why_failed(release, failing[0])  # no replica is left to go on with
-        elif failing and len(failing) > _may_fail(survey, service):
+        elif failing and len(failing) > may_fail(survey, service):
             yield service, why_failed(release, failing[0])
         elif (why := judge_reach(survey, service).worse) and is_watched(
             survey.state, release, service
@@ -319,26 +317,6 @@ def _failures(
             worse = judge_view(survey.view, service).worse
             if worse:
                 yield service, Failure(f"{service.key.service}: {worse}")
-
-
-def _failed_replicas(survey: Survey, release: Release, service: Service) -> list[Place]:
-    """The replicas whose failure is the release's fault. In a first release, replicas added by
-    autoscaling are excluded."""
-    is_first = last_done(survey.state, release.app, release.number) is None
-    places = survey.unsettled.get(service.key, ())
-    return [
-        place
-        for place in places
-        if has_failed_with_newest(survey, release, place)
-        and not (is_first and was_added(release, place))
-    ]
-
-
-def _may_fail(survey: Survey, service: Service) -> float:
-    """How many replicas may fail; none in a step without any ready replica."""
-    if is_in_steps(service) and not proven(survey, service):
-        return 0
-    return service.spec.update.max_failure_ratio * size(survey, service)
 
 
 def _is_measured(survey: Survey, release: Release, service: Service) -> bool:

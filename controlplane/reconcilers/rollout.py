@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Sequence
 from itertools import chain, islice
 
+from controlplane.reconcilers.allowed_failures import ends_release
 from controlplane.reconcilers.avoided_nodes import nodes_to_avoid
 from controlplane.reconcilers.braked import cannot_stop, is_braked, keeps_its_turn
 from controlplane.reconcilers.deadlines import allowed_ms
@@ -269,7 +270,7 @@ def _fits(survey: Survey, place: Place) -> bool:
 def _room(survey: Survey, places: Sequence[Place], service: Service) -> int:
     """How many more replicas may start to update now."""
     update = service.spec.update
-    if survey.now < _pause_until(survey, service):
+    if survey.now < _pause_until(survey, service) or ends_release(survey, service):
         return 0
     if service.stops_first and not service.is_stateful and exchanges_replicas(survey, service):
         return 0  # the new replicas use up the turn once they exist, so that an old one serves
@@ -350,7 +351,7 @@ def _is_updating(survey: Survey, place: Place) -> bool:
     if not place.wanted:
         if any(_blocks_no_others(part) for part in survey.parts(place)):
             return False
-        return not is_over(place, survey.now)
+        return not is_over(place, survey.now) or gets_another_try(survey, place)
     new = [task for task in place.wanted if task.revision == place.service.revision]
     if not new:
         return _has_begun(survey, place) and not has_completed(place, survey.now)
