@@ -286,16 +286,21 @@ _ASKED_ONCE: Final = "unless METH_GET || { method HEAD OPTIONS }"
 """Requests that are not repeated after a target has accepted them and not answered."""
 _IS_UPGRADE: Final = "{ req.hdr(Upgrade) -m found }"
 """The Connection header of an upgrade must not change. `kubectl exec` upgrades by POST."""
+_IS_OFFER: Final = "{ var(txn.offer) -m bool }"
 _WITHOUT_OFFERS: Final = (
     "    http-request del-header Upgrade if { req.fhdr(Upgrade) -i -m beg h2c TLS/ }",
     (
-        "    http-request set-header Connection close "
+        "    http-request set-var(txn.offer) bool(true) "
         f"if {{ req.hdr(Connection) -i -m str upgrade }} !{_IS_UPGRADE}"
     ),
+    f"    http-request set-header Connection close if {_IS_OFFER}",
 )
 """For a target with HTTP/2, HAProxy turns every request with `Connection: upgrade` into a tunnel.
 But ordinary requests have it too: Java's clients offer h2c or TLS, and nginx is often told to add
 it always. WebSockets stay tunnels: `ws h1` would break them at targets without HTTP/1.1."""
+_WITHOUT_CONNECTION: Final = f"    http-request del-header Connection if {_IS_OFFER} HTTP_1.1"
+"""HAProxy 3 answers 502 if such a request has a body and still any `Connection`. So this rule
+follows all that set the header."""
 
 
 def _backend(backend: Backend, layout: Layout, setting: Setting) -> Iterator[str]:
@@ -322,6 +327,8 @@ def _backend(backend: Backend, layout: Layout, setting: Setting) -> Iterator[str
         stored = f"http_fail_cnt,http_fail_rate({FAILED_PERIOD})"
         yield f"    stick-table type integer {remembered} store {stored}"
         yield open_requests.reuse_rule(backend.name)
+        if backend.has_calls:
+            yield _WITHOUT_CONNECTION
         yield "    http-request track-sc0 base32"
         yield "    http-request disable-l7-retry if { sc0_http_fail_rate gt 0 }"
         if backend.is_sticky:

@@ -36,9 +36,10 @@ async def accept_all(reader: asyncio.StreamReader, writer: asyncio.StreamWriter)
                 writer.write(bytes((0, 0, 1, HEADERS, flags)) + head[5:] + STATUS_200)
 
 
-async def status_of(port: int, headers: str) -> int:
+async def status_of(port: int, headers: str, body: str = "") -> int:
     reader, writer = await asyncio.open_connection(HERE, port)
-    writer.write(f"GET / HTTP/1.1\r\nHost: x\r\n{headers}\r\n\r\n".encode())
+    start = f"POST / HTTP/1.1\r\nContent-Length: {len(body)}" if body else "GET / HTTP/1.1"
+    writer.write(f"{start}\r\nHost: x\r\n{headers}\r\n\r\n{body}".encode())
     line = await reader.readline()
     writer.close()
     return int(line.split()[1])
@@ -63,7 +64,10 @@ def test_only_requests_for_a_tunnel_get_one(tmp_path: Path) -> None:
         table = a_table(a_route("web", *targets, listens=[listen]))
         await bench.proxy.put(layout_of(table, Machine(addresses=(HERE,))))
         found = {headers: await status_of(bench.port, headers) for headers in wanted}
+        ordinary = [headers for headers, status in wanted.items() if status == 200]
+        posted = {headers: await status_of(bench.port, headers, "body") for headers in ordinary}
         server.close()
         assert found == wanted
+        assert posted == dict.fromkeys(ordinary, 200)  # HAProxy 3 is stricter with a body
 
     with_bench(tmp_path, story)
