@@ -301,6 +301,12 @@ it always. WebSockets stay tunnels: `ws h1` would break them at targets without 
 _WITHOUT_CONNECTION: Final = f"    http-request del-header Connection if {_IS_OFFER} HTTP_1.1"
 """HAProxy 3 answers 502 if such a request has a body and still any `Connection`. So this rule
 follows all that set the header."""
+_WITHOUT_TLS: Final = (
+    "    http-request replace-uri ^https:(.*) http:\\1 "
+    "if { req.hdr(content-type) -m reg ^application/grpc([+;]|$) }"
+)
+"""ASP.NET Core refuses the scheme `https` on a connection without TLS. Only gRPC calls lose it:
+other programs may build their links from it."""
 
 
 def _backend(backend: Backend, layout: Layout, setting: Setting) -> Iterator[str]:
@@ -315,7 +321,7 @@ def _backend(backend: Backend, layout: Layout, setting: Setting) -> Iterator[str
         yield "    http-request set-var(txn.began) date(0,us)"
         yield "    http-after-response set-var(txn.status) status"
         yield "    http-after-response set-var(txn.took) date(0,us),sub(txn.began)"
-        yield from (*grpc_calls.RULES, *_WITHOUT_OFFERS) if backend.has_calls else ()
+        yield from (*grpc_calls.RULES, _WITHOUT_TLS, *_WITHOUT_OFFERS) if backend.has_calls else ()
         yield f"    http-request set-header Connection close if {_ALONE}"
         # The target may be closing a reused connection.
         yield f"    http-request set-var(txn.fresh) uuid() {_ASKED_ONCE}"
