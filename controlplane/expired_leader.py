@@ -38,7 +38,7 @@ def valid_heir(status: LogStatus, nodes: Iterable[Node], now: Millis) -> ServerN
     if status.role is not Role.LEADER or not all(lasts(node.certificate_ends) for node in ready):
         return None
     valid = tuple(member for member in status.members if lasts(member.certificate_ends))
-    return heir_of(replace(status, members=valid))
+    return heir_of(replace(status, members=valid), now)
 
 
 async def resign_if_expired(

@@ -160,7 +160,7 @@ class Server:
         )
         proposing = LeaderProposer(proposer, self._log)
         changes = Changes(proposing, self._reading, clock, self._dispatcher.images)
-        servers = Servers(self._log, configured, self._dispatcher.unknown.why_votes_wait)
+        servers = Servers(self._log, configured, self._dispatcher.unknown.why_votes_wait, clock.now)
         self._control = Control(parts, self._reading, changes, servers, edge)
         self._agents = Agents(self._dispatcher, edge, parts.ends)
         self._source = Source(config, parts, self._reading)
@@ -303,7 +303,7 @@ class Server:
     async def _hand_over(self) -> None:
         """Transfer leadership before stopping, which avoids an election."""
         status = self._log.status()
-        heir = heir_of(status)
+        heir = heir_of(status, self._clock.now())
         if status.role is not Role.LEADER or heir is None:
             return
         try:

@@ -5,10 +5,11 @@ from typing import Final, Protocol
 
 from controlplane.api.agreement import too_old, why_not_here
 from controlplane.raft.log import LogStatus, Member, Members, Role
+from orb.clock import SystemClock
 from orb.concurrency import run_to_its_end
 from orb.config_kinds import ADDRESS, SERVER_NAME
 from orb.errors import Conflict, InvalidInput, NotFound, NotLeader, Unavailable
-from orb.ids import ServerName
+from orb.ids import Millis, ServerName
 from orb.logs import Logger
 from orb.v1 import control_pb2 as pb
 
@@ -41,7 +42,9 @@ class Servers:
         members: Members,
         configured: Mapping[ServerName, str],
         why_votes_wait: Callable[[], str] = lambda: "",
+        now: Callable[[], Millis] | None = None,
     ) -> None:
+        self._now = now or SystemClock().now
         self._why_votes_wait = why_votes_wait
         self._members = members
         self._configured = configured
@@ -103,7 +106,7 @@ class Servers:
         if _find(status, name) is None:
             await forget(name, author, is_repeated=True)
             return pb.RemoveServerReply(changed=False)
-        heir = heir_of(status)
+        heir = heir_of(status, self._now())
         if name == status.leader and heir is not None:
             await self._hand_over(heir)
             raise NotLeader(heir)
@@ -132,15 +135,20 @@ class Servers:
         return self._members.status()
 
 
-def heir_of(status: LogStatus) -> ServerName | None:
-    """The best next leader: the healthy voter that is least behind. A late one may hang."""
+def heir_of(status: LogStatus, now: Millis) -> ServerName | None:
+    """The best next leader: the healthy voter that is least behind. A late one may hang, and nobody
+    can connect to one whose certificate has expired."""
+
+    def rank(one: Member) -> tuple[bool, bool, bool, int, str]:
+        has_expired = one.certificate_ends is not None and one.certificate_ends <= now
+        return one.is_late, has_expired, one.behind is None, one.behind or 0, one.name
+
     able = [
         one
         for one in status.members
         if one.role is Role.FOLLOWER and one.healthy and not (one.disk_full or one.is_stuck)
     ]
-    able.sort(key=lambda one: (one.is_late, one.behind is None, one.behind or 0, one.name))
-    return able[0].name if able else None
+    return min(able, key=rank).name if able else None
 
 
 def _find(status: LogStatus, name: ServerName) -> Member | None:

@@ -15,6 +15,7 @@ from orb.ids import ServerName
 from orb.v1 import control_pb2 as pb
 from tests.api.looks import an_agreement
 from tests.dispatcher.fake_log import FakeLog
+from tests.factories import NOW
 from tests.serving import Serving, serve
 from tests.virtual_time import run
 
@@ -218,15 +219,35 @@ def test_addresses_are_those_agreed_on_and_only_else_those_configured() -> None:
 def test_the_heir_of_a_leader_votes_answers_and_is_the_least_behind() -> None:
     near = replace(LEADING[1], name=S3, behind=2)
     silent = replace(LEADING[1], name=S4, behind=0, healthy=False)
-    assert heir_of(an_agreement(members=[*LEADING[:2], near, silent])) == "s3"
-    assert heir_of(an_agreement(members=[LEADING[0], silent])) is None
+    assert heir_of(an_agreement(members=[*LEADING[:2], near, silent]), NOW) == "s3"
+    assert heir_of(an_agreement(members=[LEADING[0], silent]), NOW) is None
 
 
 def test_a_voter_that_has_confirmed_nothing_is_the_last_choice_as_heir() -> None:
     """Under a new leader, a dead server counts as healthy for a moment."""
     unknown = replace(LEADING[1], name=S3, behind=None)
-    assert heir_of(an_agreement(members=[*LEADING[:2], unknown])) == "s2"
-    assert heir_of(an_agreement(members=[LEADING[0], unknown])) == "s3"
+    assert heir_of(an_agreement(members=[*LEADING[:2], unknown]), NOW) == "s2"
+    assert heir_of(an_agreement(members=[LEADING[0], unknown]), NOW) == "s3"
+
+
+@pytest.mark.parametrize(
+    ("ends", "is_late", "heir"), [(NOW + 1, False, S2), (NOW, False, S3), (NOW, True, S2)]
+)
+def test_a_leader_that_is_removed_prefers_an_heir_whose_certificate_is_valid(
+    ends: int, heir: str, *, is_late: bool
+) -> None:
+    """The other one would hand leadership back at each attempt."""
+
+    async def story() -> list[tuple[str, ...]]:
+        members = FakeMembers()
+        other = replace(LEADING[1], name=S3, is_late=is_late)
+        members.become(members=[LEADING[0], replace(LEADING[1], certificate_ends=ends), other])
+        servers = Servers(members, {}, now=lambda: NOW)
+        with pytest.raises(NotLeader):
+            await servers.remove(pb.RemoveServerRequest(name=S1), "user:ann", forget)
+        return members.done
+
+    assert run(story()) == [("hand over to leave", heir)]
 
 
 def test_the_access_of_a_removed_server_is_withdrawn_once_or_not_beside_outdated_servers(

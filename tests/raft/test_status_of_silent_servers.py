@@ -14,13 +14,14 @@ from controlplane.raft.owner import ClusterLog
 from controlplane.server import _open
 from controlplane.state.machine import Machine
 from orb.errors import NotLeader
-from tests.factories import a_node
+from tests.factories import NOW, a_node
 from tests.raft.test_busy_servers import settled, stall
 
 
 def log_of(world, host, heard=()):
     """A log whose server is simulated."""
     transport = Mock(configured=dict.fromkeys(world.hosts), connected=host.server.around.connected)
+    transport.certificate_ends.return_value = None
     log = ClusterLog(Mock(), "", transport, Mock(), [])
     log._server, log._loop = host.server, SimpleNamespace(time=host.server.around.clock)
     log._opened_at, log._heard = 0, {one.name: log._loop.time() for one in heard}
@@ -63,7 +64,7 @@ async def test_a_leader_prefers_an_heir_that_needs_no_grace():
     hung, other = followers(world, leader)
     stall(world, [hung], 60)
     world.run(1.5)
-    assert heir_of(status_of(world, leader)) == other.name
+    assert heir_of(status_of(world, leader), NOW) == other.name
 
 
 async def test_a_follower_needs_a_snapshot_until_it_has_received_one():
