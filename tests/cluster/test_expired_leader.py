@@ -32,6 +32,7 @@ def shorten(cluster, name):
     path.write_bytes(certificate_pem(new.sign(key, SHA256())))
 
 
+@pytest.mark.long
 def test_another_server_leads_and_new_agents_connect(tmp_path):
     async def story(cluster):
         cluster.start_agent("n1", "--runtime=process")
