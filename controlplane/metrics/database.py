@@ -264,6 +264,9 @@ class Database:
             "INSERT OR IGNORE INTO names (digest, content) VALUES (?, ?)", (digest, table.names)
         )
         names = self._one("SELECT id FROM names WHERE digest = ?", digest)
+        repair = "UPDATE names SET content = ? WHERE id = ? AND content != ?"
+        if self._file.execute(repair, (table.names, names, table.names)).rowcount:
+            self._places.cache_clear()  # the list was damaged on disk
         number = self._file.execute(
             "INSERT INTO moments (step, at, kind, names) VALUES (?, ?, ?, ?)",
             (*moment, table.kind, names),

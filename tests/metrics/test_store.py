@@ -199,6 +199,23 @@ def test_a_damaged_file_begins_anew(tmp_path: Path, caplog: pytest.LogCaptureFix
     ]
 
 
+def test_a_damaged_list_of_names_is_repaired_by_the_next_moment(tmp_path: Path) -> None:
+    """SQLite does not notice such damage, and all moments with these names share the list."""
+    with_store(tmp_path, write_one)
+    file = sqlite3.connect(tmp_path / FILE, isolation_level=None)
+    file.execute("UPDATE names SET content = zeroblob(length(content))")
+    file.close()
+
+    async def work(store: Store) -> None:
+        series, later = ("node", "n1", "cpu"), T0 + FINE_S
+        assert await store.read(series, T0, later) == []
+        await store.record(later, lambda: cpu(n1=2.0))
+        points = [Point(T0, FINE_S, 1.0), Point(later, FINE_S, 2.0)]
+        assert await store.read(series, T0, later) == points
+
+    with_store(tmp_path, work)
+
+
 def test_a_newer_file_stays_as_it_is(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     file = sqlite3.connect(tmp_path / FILE)
     file.execute("PRAGMA user_version = 999")
