@@ -146,7 +146,9 @@ def _field(text: str, what: str, least: int, most: int, names: tuple[str, ...]) 
             high = _number(last, what, least, most, names)
         is_number = step.isascii() and step.isdigit() and len(step) <= _STEP_DIGITS_MAX
         if low > high or (slash and not (is_number and int(step))):
-            raise InvalidInput(f"{part[:40]!r} is not a valid {what} in a cron time")
+            is_to_sunday = names is _DAYS and low > high == 0
+            hint = f"write Sunday as 7 at the end of a range: `{low}-7`" if is_to_sunday else ""
+            raise InvalidInput(f"{part[:40]!r} is not a valid {what} in a cron time", remedy=hint)
         found.update(range(low, high + 1, int(step) if slash else 1))
     return frozenset(found)
 

@@ -56,6 +56,14 @@ def test_what_is_no_time_is_refused(cron: str, zone: str, why: str) -> None:
         parse(cron, zone)
 
 
+@pytest.mark.parametrize("days", ["sat-sun", "Sat-Sun", "6-0"])
+def test_a_range_that_ends_on_sunday_is_refused_with_one_that_works(days: str) -> None:
+    with pytest.raises(InvalidInput) as caught:
+        parse(f"0 8 * * {days}")
+    assert caught.value.remedy == "write Sunday as 7 at the end of a range: `6-7`"
+    assert parse("0 8 * * 6-7").weekdays == {6, 0}
+
+
 def test_time_zones_are_known_on_a_machine_that_has_none() -> None:
     zoneinfo.reset_tzpath([])
     zoneinfo.ZoneInfo.clear_cache()
