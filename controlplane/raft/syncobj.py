@@ -365,6 +365,11 @@ def _writable(name: str, directory: Path) -> Iterator[None]:
                 "mount the disk for writing; or if systemd protects the folder, add "
                 f"`ReadWritePaths={directory}` with `systemctl edit orb-server`"
             )
+        elif error.errno == errno.EEXIST:
+            remedy = (
+                f"{error.filename} is not a folder: if it is a link, mount the disk to which it "
+                "leads"
+            )
         elif error.errno == errno.EACCES:
             remedy = (
                 "the folder and all its files must belong to the user of the server, for example "

@@ -268,6 +268,18 @@ async def test_a_folder_that_systemd_protects_is_told_with_the_option(
     assert f"`ReadWritePaths={tmp_path}/data`" in caught.value.remedy
 
 
+@pytest.mark.parametrize("data", ["link", "link/server"])
+async def test_a_link_to_a_missing_folder_is_named(
+    contexts: Contexts, tmp_path: Path, data: str
+) -> None:
+    (tmp_path / "link").symlink_to(tmp_path / "disk" / "orb")
+    with pytest.raises(StorageFull) as caught:
+        one_server(contexts, tmp_path / data, 1)
+    assert caught.value.remedy == (
+        f"{tmp_path}/link is not a folder: if it is a link, mount the disk to which it leads"
+    )
+
+
 async def test_files_of_another_user_are_told_with_the_command(
     contexts: Contexts, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
