@@ -5,8 +5,8 @@ on after the call has timed out or the agent has ended, so a file lists the call
 """
 
 import asyncio
-from collections.abc import Mapping
-from contextlib import suppress
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from http import HTTPStatus
 from pathlib import Path
@@ -25,6 +25,7 @@ from agent.runtime.containers.mounts import (
     explain_missing_path,
     may_need_server,
 )
+from agent.runtime.containers.partial_copies import NOTES, PartialCopies
 from orb.logs import Logger
 from orb.spec import MountKind
 from orb.work import Assignment
@@ -54,6 +55,7 @@ class Creations:
     def __init__(self, engine: Engine, owner: Owner, images: Images, book: Path | None) -> None:
         self._engine, self._owner, self._images = engine, owner, images
         self._file = book and book.with_name(FILE)
+        self._copies = PartialCopies(engine, book and book.absolute().with_name(NOTES))
         self._awaited: dict[str, _Creation] = {}
         """By the name of the container."""
         self._unanswered = _read(self._file)
@@ -80,19 +82,28 @@ class Creations:
         for other, theirs in (self._awaited | self._unanswered).items():
             if theirs.delays(ours):
                 raise _waiting(other)
+        guard = self._copies.guard(assignment.spec.container.mounts, volumes)
         if not ours.fills:
-            return await self._request(assignment, body, name)
+            async with guard:
+                return await self._request(assignment, body, name)
         self._awaited[name] = ours
         self._save()
         try:
-            return await self._request(assignment, body, name)
-        except BaseException as error:
-            if not isinstance(error, RuntimeFailure) or error.temporary:
-                self._unanswered[name] = ours
-            raise
+            async with guard:
+                with self._noting_silence(name, ours):
+                    return await self._request(assignment, body, name)
         finally:
             del self._awaited[name]
             self._save()
+
+    @contextmanager
+    def _noting_silence(self, name: str, creation: _Creation) -> Iterator[None]:
+        try:
+            yield
+        except BaseException as error:
+            if not isinstance(error, RuntimeFailure) or error.temporary:
+                self._unanswered[name] = creation
+            raise
 
     async def _reach_paths(self, assignment: Assignment, body: Mapping[str, object]) -> None:
         """If a bound path hangs, hang before others wait for this task. The engine looks at the

@@ -1,0 +1,112 @@
+"""No task starts on a volume whose copy from the image was cut short by a full disk."""
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+from unittest.mock import AsyncMock
+
+import pytest
+
+from agent.runtime.containers.engine import refusal
+from agent.runtime.containers.partial_copies import NOTES
+from orb.spec import Mount, VolumeSpec
+from tests.agent.test_creations import DATA, an_agent, attempt, task
+from tests.agent.test_docker_volumes import OWNER
+
+NAME = OWNER.volume("default", "shop", "data")
+FULL = "failed to copy files: no space left on device"
+
+
+class Filling:
+    """It copies one file into its only volume, and then fails with *error*, once."""
+
+    def __init__(self, folder: Path, error: str = FULL) -> None:
+        folder.mkdir()
+        self.folder, self.error, self.files = folder, error, ["first"]
+        self.volume = {"Driver": "local", "Mountpoint": str(folder), "Options": None}
+        self.connect = AsyncMock()
+
+    async def read(self, _call: object, _name: str) -> object:
+        return self.volume
+
+    async def change(self, *_: object) -> Any:
+        for file in self.files:
+            (self.folder / file).touch()
+        error, self.error = self.error, ""
+        if error:
+            raise refusal(error, 500)
+        return {"Id": "created", "Warnings": None}
+
+    mount = change
+
+
+def waits(data: Path, *, is_saved: bool = True) -> str:
+    return (
+        f"the volume {NAME} may have only a part of the image's files, because the disk was full "
+        f"during their copy: make room and move all files out of {data}/volume, to have it filled "
+        "again"
+    ) + is_saved * f". `rm {data / NOTES / NAME}` on this node lets tasks start on it as it is"
+
+
+def of_new_agent(engine: Filling, mount: Mount = DATA) -> str:
+    return asyncio.run(attempt(an_agent(engine, engine.folder.parent), task(2, mount)))
+
+
+@pytest.mark.parametrize("kind", ["of the engine", "of the agent", "of the manifest"])
+def test_later_tasks_wait_and_no_file_is_deleted(tmp_path: Path, kind: str) -> None:
+    engine, mount = Filling(tmp_path / "volume"), DATA
+    options = {"type": "none", "o": "bind", "device": str(engine.folder)}
+    if kind == "of the agent":
+        engine.volume |= {"Mountpoint": "/nowhere", "Options": options}
+    elif kind == "of the manifest":
+        engine.volume = {}
+        mount = replace(DATA, volume=VolumeSpec(name="data", driver_opts=options))
+
+    results = [of_new_agent(engine, one) for one in (mount, mount, replace(mount, no_copy=True))]
+
+    assert results == ["failed", waits(tmp_path), waits(tmp_path)]
+    assert [file.name for file in engine.folder.iterdir()] == ["first"]
+
+
+@pytest.mark.parametrize("removed", ["volume/first", f"{NOTES}/{NAME}"])
+def test_tasks_start_once_the_folder_is_empty_or_the_note_is_gone(
+    tmp_path: Path, removed: str
+) -> None:
+    engine = Filling(tmp_path / "volume")
+    of_new_agent(engine)
+
+    (tmp_path / removed).unlink()
+
+    assert [of_new_agent(engine), of_new_agent(engine)] == ["created", "created"]
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        lambda engine: (engine.folder / "rows").touch(),
+        lambda engine: engine.files.clear(),
+        lambda engine: setattr(engine, "error", "cannot mount another volume"),
+        lambda engine: engine.volume.update(Mountpoint="/nowhere"),
+    ],
+    ids=["it had data", "nothing was copied", "another error", "the folder is not seen"],
+)
+def test_other_failures_keep_no_task_waiting(
+    tmp_path: Path, change: Callable[[Filling], None]
+) -> None:
+    engine = Filling(tmp_path / "volume")
+    change(engine)
+
+    assert [of_new_agent(engine), of_new_agent(engine)] == ["failed", "created"]
+
+
+def test_a_note_is_written_as_soon_as_that_is_possible(tmp_path: Path) -> None:
+    agent = an_agent(Filling(tmp_path / "volume"), tmp_path)
+    (tmp_path / NOTES).touch()
+
+    before = [asyncio.run(attempt(agent, task(number, DATA))) for number in (1, 2)]
+    (tmp_path / NOTES).unlink()
+
+    assert before == ["failed", waits(tmp_path, is_saved=False)]
+    assert asyncio.run(attempt(agent, task(2, DATA))) == waits(tmp_path)
