@@ -321,6 +321,24 @@ def test_a_container_whose_image_names_a_signal_that_there_is_not_is_stopped_all
     assert engine.killed == [("task", "SIGTERM")]
 
 
+class StrictLater(Listing):
+    """It takes any number as a signal, and fails when it sends one that Linux lacks."""
+
+    async def change(self, call: Callable[..., Any], *given: Any, **words: Any) -> Any:
+        if given[1] == "99":
+            why = "Cannot kill container: task: The linux daemon does not support signal 99"
+            raise RuntimeFailure(why, status=500)
+        await super().change(call, *given, **words)
+
+
+def test_a_container_is_stopped_although_linux_has_no_signal_with_its_number() -> None:
+    engine = StrictLater(listed("task", 10))
+
+    run(Listed(engine).stop(TaskId(1), "99", Millis(1_000)))
+
+    assert engine.killed == [("task", "SIGTERM")]
+
+
 @pytest.mark.parametrize("error", [ConnectionResetError(), TimeoutError()])
 def test_events_of_a_broken_connection_end_without_an_error(error: OSError) -> None:
     async def hears() -> bool:

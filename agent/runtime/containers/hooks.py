@@ -43,6 +43,8 @@ DEFAULT_SIGNAL: Final = "SIGTERM"
 KILL: Final = "SIGKILL"
 UNKNOWN: Final = 400
 """The engine's answer to an unknown signal."""
+_UNSUPPORTED: Final = "does not support signal"
+"""Its message for a number that is no signal, such as 99. That has the status of any error."""
 CONFLICT: Final = 409
 """The engine's answer if the container's state does not permit the request."""
 
@@ -198,7 +200,8 @@ async def send(engine: Engine, identity: str, signal: str) -> None:
             call = engine.end if signal == KILL else engine.read
             await call(api.kill, identity, signal)
         except RuntimeFailure as failure:
-            if failure.status == UNKNOWN and signal != DEFAULT_SIGNAL:
+            is_unknown = failure.status == UNKNOWN or _UNSUPPORTED in str(failure)
+            if is_unknown and signal != DEFAULT_SIGNAL:
                 await _send_default(engine, identity)
             elif failure.status != CONFLICT:
                 raise
