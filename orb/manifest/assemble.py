@@ -43,6 +43,8 @@ class Origin:
     variables: Variables
     chain: tuple[Path, ...]
     """Never empty; the last entry is the file itself."""
+    project: Path | None = None
+    """For an extended file, the folder of the manifest or included file that needs it."""
 
 
 @dataclass(slots=True)
@@ -302,7 +304,8 @@ class Assembly:
         path = origin.folder / file
         if not self._is_local(file, place):
             return None
-        inner = Origin(path.parent, origin.variables, (*origin.chain, path.absolute()))
+        project = origin.project or origin.folder
+        inner = Origin(path.parent, origin.variables, (*origin.chain, path.absolute()), project)
         root: Node | None = None
         for document in self.documents([path], place):
             filled = self._interpolated(document, origin)
@@ -310,7 +313,12 @@ class Assembly:
         if root is None and not self.problems.has_errors:
             message = f"{excerpt(file)} is empty, so the service gets no settings from it"
             self.problems.warn(place, message, "Restore the file, or remove `extends`.")
-        return None if root is None else (services_in(root), inner)
+        anchor = Anchor(inner.folder, project)
+        services = {
+            name: Entry(entry.key_place, anchor.listed_files(entry.node))
+            for name, entry in services_in(root).items()
+        }
+        return None if root is None else (services, inner)
 
 
 def _with_directives(merged: Node, own: Node) -> Node:

@@ -27,6 +27,7 @@ from orb.manifest.nodes import (
     text_scalar,
     word_of,
 )
+from orb.manifest.variables import each_file_once
 
 EVERY: Final = "*"
 """Matches any name in the path of a rule."""
@@ -157,9 +158,13 @@ def _name_map(node: Node, problems: Problems) -> MapNode:
 
 
 def _words(base: Node, over: Node, _where: Where, _problems: Problems) -> Node:
-    """`dns`, `tmpfs`, `env_file`: a word or a list of words; duplicates are removed."""
+    """`dns`, `tmpfs`, `label_file`: a word or a list of words; duplicates are removed."""
     items = {word_of(item): item for side in (base, over) for item in _list(side)}
     return ListNode(base.place, tuple(items.values()))
+
+
+def _env_files(base: Node, over: Node, _where: Where, problems: Problems) -> Node:
+    return each_file_once(ListNode(over.place, (*_list(base), *_list(over))), problems)
 
 
 def _hosts(base: Node, over: Node, _where: Where, _problems: Problems) -> Node:
@@ -253,12 +258,13 @@ _SERVICE_RULES: Final[Mapping[Where, Rule]] = {
     ("depends_on",): _depends_on,
     **{(name,): _as_names for name in ("models", "networks")},
     **{("networks", EVERY, name): _words for name in ("aliases", "link_local_ips")},
+    ("env_file",): _env_files,
     ("devices",): _unique(identities.of_device),
     **{
         (name,): _words
         for name in (
-            "cap_add", "cap_drop", "dns", "dns_opt", "dns_search", "env_file", "expose",
-            "label_file", "links", "profiles", "tmpfs",
+            "cap_add", "cap_drop", "dns", "dns_opt", "dns_search", "expose", "label_file",
+            "links", "profiles", "tmpfs",
         )
     },
     ("ports",): _unique(identities.of_port, dual_stack.overridden),

@@ -30,19 +30,45 @@ class Anchor:
     project of its own, and an extended one is not."""
 
     def service(self, node: Node) -> Node:
-        """A service with rewritten paths."""
+        """A service with rewritten paths. Those of an extended one need `listed_files` too."""
+        return self._other_paths(self.listed_files(node) if self.is_project else node)
+
+    def listed_files(self, node: Node) -> Node:
+        """A service with rewritten `env_file` and `label_file`, spelled as Compose does. That
+        decides whether a later item is the same one, and so which file overrides the others."""
+        return self._with_words(node, self._listed_file)
+
+    def _listed_file(self, node: Node) -> Node:
+        if isinstance(node, MapNode) and "path" in node.entries:
+            path = self._entry(node.entries["path"], self._listed_file)
+            return replace(node, entries={**node.entries, "path": path})
+        if not isinstance(node, Scalar) or is_null(node) or not node.text or _is_whole(node.text):
+            return node
+        moved = os.path.normpath(f"{self._moved('.')}/{node.text}")
+        moved = f"./{moved}" if moved.startswith("~") else moved
+        return replace(node, text=moved, value=moved)
+
+    def _with_words(self, node: Node, change: _Change) -> Node:
+        if not isinstance(node, MapNode):
+            return node
+        moved = {
+            key: self._entry(one, change) for key, one in node.entries.items() if key in _WORDS
+        }
+        return replace(node, entries={**node.entries, **moved})
+
+    def _step(self, node: Node) -> Node:
+        return self._other_paths(self._with_words(node, self._file))
+
+    def _other_paths(self, node: Node) -> Node:
         if not isinstance(node, MapNode) or self.origin == self.target:
             return node
         entries = dict(node.entries)
-        for name in _WORDS:
-            if name in entries:
-                entries[name] = self._entry(entries[name], self._file)
         if "volumes" in entries:
             entries["volumes"] = self._entry(entries["volumes"], self._mount)
         if "build" in entries:
             entries["build"] = self._entry(entries["build"], self._build)
         if "pre_start" in entries:
-            entries["pre_start"] = self._entry(entries["pre_start"], self.service)
+            entries["pre_start"] = self._entry(entries["pre_start"], self._step)
         return replace(node, entries=entries)
 
     def contents(self, root: MapNode) -> MapNode:

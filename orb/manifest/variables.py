@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from orb.manifest.context import Context
-from orb.manifest.diagnostics import excerpt
+from orb.manifest.diagnostics import Problems, excerpt
 from orb.manifest.dotenv import parse_dotenv, parse_raw
 from orb.manifest.nodes import (
     Entry,
@@ -35,20 +35,21 @@ def read_environment(service: Entries, context: Context) -> dict[str, str]:
     found: dict[str, str] = {}
     if "env_file" in service:
         known = {**own, **context.variables}
-        found.update(_files(_once(service["env_file"].node, context), "`env_file`", context, known))
+        files = each_file_once(service["env_file"].node, context.problems)
+        found.update(_files(files, "`env_file`", context, known))
     kept = {name: value for name, value in found.items() if name not in lacking}
     return dict(sorted({**kept, **own}.items()))
 
 
-def _once(files: Node, context: Context) -> Node:
-    """Each file once, as in Compose. Warns if the position matters: Orb 0.1 took the last one."""
+def each_file_once(files: Node, problems: Problems) -> Node:
+    """Each of `env_file` at its first position, as in Compose. Warns if that matters."""
     if not isinstance(files, ListNode):
         return files
     first = {word_of(item): item for item in files.items}
     from_end = dict.fromkeys(map(word_of, reversed(files.items)))
     if list(first) != list(reversed(from_end)):
         message = "a file is listed twice in `env_file`: only its first position counts"
-        context.problems.warn(files.place, message, "List it once; later files override it.")
+        problems.warn(files.place, message, "List it once; later files override it.")
     return ListNode(files.place, tuple(first.values()))
 
 
