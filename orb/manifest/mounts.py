@@ -83,6 +83,16 @@ class Volumes:
     folders: Mapping[str, str]
     """The options of a tmpfs for each folder with such files."""
 
+    def beside(self, declared: Sequence[tuple[Grant, Place]]) -> list[tuple[Grant, Place]]:
+        """The *declared* configs and secrets, and the attached files that these do not hide."""
+        targets = [plain_target(grant.target) for grant, _ in declared]
+        seen = (
+            (grant, place)
+            for grant, place in self.grants
+            if not any(_is_covered(grant.target, folder, targets) for folder in self.folders)
+        )
+        return [*declared, *seen]
+
 
 def read_mounts(
     entries: Mapping[str, Entry], context: Context, service: str
@@ -101,7 +111,7 @@ def read_service_volumes(entries: Mapping[str, Entry], context: Context, service
         context.values.items(entries["volumes"].node, "`volumes`") if "volumes" in entries else ()
     )
     read = [(item, mount) for item in items if (mount := _one(item, context)) is not None]
-    targets = [mount.target for _, mount in read]
+    targets = [*(mount.target for _, mount in read), *read_tmpfs(entries, context)]
     for item, mount in read:
         source = _written_source(item)
         taken = carried(item, mount, source, context)

@@ -259,3 +259,31 @@ def test_a_copy_is_said_to_lack_what_is_written_above_or_below_it(
     warning = f"{read} is a copy: it does not get what a service writes to {tmp_path / written}"
     of_web = [each.message for each in found.warnings if each.place.line == 2]
     assert of_web == ([warning] if is_warned else [])
+
+
+@pytest.mark.parametrize(
+    ("setting", "names"),
+    [
+        ("tmpfs: /app/cache/", {"/app/db.conf": "db.conf", "/app/cached": "cached"}),
+        (
+            "secrets: [{source: real, target: /app/db.conf}]",
+            {"/app/db.conf": "real", "/app/cached": "cached", "/app/cache/old": "old"},
+        ),
+    ],
+)
+def test_a_tmpfs_or_secret_hides_files_of_a_folder_that_goes_along(
+    tmp_path: Path, setting: str, names: dict[str, str]
+) -> None:
+    """In Compose, a read-only folder must have a file where a secret is mounted."""
+    (tmp_path / "app/cache").mkdir(parents=True)
+    for name in ("app/db.conf", "app/cached", "app/cache/old", "real"):
+        (tmp_path / name).write_text(name)
+    text = f"""services:
+  web:
+    image: i
+    volumes: ['./app:/app:ro']
+    {setting}
+secrets: {{real: {{file: real}}}}
+"""
+    files = loaded(tmp_path, text).app.services[0].task.container.files
+    assert {one.target: one.name for one in files} == names
