@@ -226,7 +226,7 @@ def _place(word: str) -> Path:
             f"a plan has no output format {word!r}",
             remedy=f"-o takes {', '.join(_FORMATS)} or a file: ./{word}",
         )
-    if path.exists() and not (path.is_file() and is_plan(path)):
+    if path.exists() and not (path.is_file() and (_is_blank(path) or is_plan(path))):
         raise InvalidInput(
             f"{path} exists and is not a plan: it would be overwritten",
             remedy="choose another name: `-o my.plan`",
@@ -234,6 +234,12 @@ def _place(word: str) -> Path:
     if not path.parent.is_dir():
         raise InvalidInput(f"there is no folder {path.parent} for the plan")
     return path
+
+
+def _is_blank(file: Path) -> bool:
+    """Whether the file is empty, as from `mktemp`. A link such as `/dev/stdout` does not count: its
+    file gets other output too."""
+    return not file.is_symlink() and file.stat().st_size == 0
 
 
 def show(view: PlanView, output: str) -> None:

@@ -351,6 +351,13 @@ def test_a_plan_for_another_cluster_is_refused(orbctl: Orbctl, cluster: FakeClus
     assert "my.plan is a plan for another cluster" in result.stderr
 
 
+def test_a_plan_may_go_to_an_empty_file_but_not_through_a_link(orbctl: Orbctl) -> None:
+    Path("tmp.x8Kq").touch()
+    Path("stdout").symlink_to("tmp.x8Kq")
+    assert [orbctl("plan", "-o", name).exit_code for name in ("stdout", "tmp.x8Kq")] == [2, 0]
+    assert orbctl("apply", "tmp.x8Kq", "-d").exit_code == 0
+
+
 def test_a_damaged_plan_is_a_usage_error(orbctl: Orbctl) -> None:
     Path("my.plan").write_text('{"version": 1, "kind": "orb-plan", "request": "!"}')
     result = orbctl("apply", "my.plan")
