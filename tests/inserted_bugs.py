@@ -197,6 +197,13 @@ BUGS = (
         MIXED,
     ),
     Bug(
+        "a-failed-version-stops-the-next-replica",
+        "controlplane/reconcilers/rollout.py",
+        " or ends_release(survey, service):",
+        ":",
+        MIXED,
+    ),
+    Bug(
         "many-attempts-count-for-life",
         "controlplane/reconcilers/replica_tasks.py",
         "_failures_in_window(place, now), asked)",

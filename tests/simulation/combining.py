@@ -126,6 +126,9 @@ class Combining(People):
         self._set_secret()
         for name, spec in list(self.wishes.items()):
             self._put(name, (self._healed(self._with_room(one, spec)) for one in spec.services))
+            is_refused = not all(map(_works, self.wishes[name].services))
+            if is_refused and AppKey(ENVIRONMENT, name) in self.control.state.apps:
+                self._settle_for_release(name)
 
     # --- services ------------------------------------------------------------------------------
     def _new(self, name: str, names: Sequence[str], replicas: int) -> ServiceSpec:
@@ -176,9 +179,7 @@ class Combining(People):
     def _healed(self, spec: ServiceSpec) -> ServiceSpec:
         if spec.rollout is not None:
             spec = replace(spec, rollout=replace(spec.rollout, approve=False))
-        if kind_of(spec) in {"app", *ENDING}:
-            return spec
-        return with_container(spec, image=self.image("app"))
+        return spec if _works(spec) else with_container(spec, image=self.image("app"))
 
     # --- apps ----------------------------------------------------------------------------------
     def apply(self, spec: AppSpec) -> None:
@@ -189,7 +190,7 @@ class Combining(People):
         try:
             check_fixed_homes(state, app, command.spec)
         except Conflict:  # after a rollback, this may be the wish itself
-            self.wishes[spec.name] = as_declared(state.releases[app][state.apps[app].release].spec)
+            self._settle_for_release(spec.name)
             return
         answer = self.ask(command)
         if isinstance(answer, Applied):
@@ -197,6 +198,10 @@ class Combining(People):
             self.refused.pop(spec.name, None)
         elif app not in state.apps:
             self.refused[spec.name] = None
+
+    def _settle_for_release(self, name: str) -> None:
+        state, app = self.control.state, AppKey(ENVIRONMENT, name)
+        self.wishes[name] = as_declared(state.releases[app][state.apps[app].release].spec)
 
     def _put(self, name: str, services: Iterable[ServiceSpec]) -> None:
         spec = manifest(name, services)
@@ -349,3 +354,7 @@ class Combining(People):
 def _free_names(spec: AppSpec) -> list[str]:
     taken = {one.name for one in spec.services}
     return [name for name in NAMES if name not in taken]
+
+
+def _works(spec: ServiceSpec) -> bool:
+    return kind_of(spec) in {"app", *ENDING}

@@ -21,6 +21,7 @@ from orb.spec import (
     RestartPolicy,
     ServiceSpec,
     UpdateConfig,
+    UpdateOrder,
 )
 from tests.simulation.checks import Violated
 from tests.simulation.combining import Combining
@@ -140,6 +141,21 @@ def the_node_of_a_migration_goes_down(scene: Scene) -> None:
     )
 
 
+def a_bad_version_fails_for_good(scene: Scene) -> None:
+    """A replica that stops first and gets no further attempt is the only one that goes down."""
+    limited = replace(ONCE, condition=RestartCondition.ANY, attempts_max=1)
+    update = UpdateConfig(order=UpdateOrder.STOP_FIRST, monitor_ms=MONITOR_MS)
+    spec = scene.service("pair", replicas=2, restart=scene.rng.choice([ONCE, limited]))
+    spec = replace(spec, update=update)
+    scene.begin(spec)
+    scene.world.run(STEP_MS)
+    first = {container.assignment.task for _, container in scene.containers("pair")}
+    scene.declare(scene.newer(spec, "crash"))
+    scene.until(lambda: scene.release.automatic and scene.is_done(), "a bad version is rolled back")
+    if first.isdisjoint(container.assignment.task for _, container in scene.containers("pair")):
+        raise Violated("a version that cannot start has stopped both replicas")
+
+
 HISTORIES: Final[Sequence[Callable[[Scene], None]]] = (
     work_is_done_on_a_drained_node,
     the_node_of_running_work_is_silent,
@@ -148,6 +164,7 @@ HISTORIES: Final[Sequence[Callable[[Scene], None]]] = (
     a_node_with_a_network_volume_is_drained,
     crashes_are_spread_over_time,
     the_node_of_a_migration_goes_down,
+    a_bad_version_fails_for_good,
 )
 
 
