@@ -26,10 +26,11 @@ class Filling:
         folder.mkdir()
         self.folder, self.error, self.files = folder, error, ["first"]
         self.volume = {"Driver": "local", "Mountpoint": str(folder), "Options": None}
+        self.users: list[object] = []
         self.connect = AsyncMock()
 
-    async def read(self, _call: object, _name: str) -> object:
-        return self.volume
+    async def read(self, _call: object, _name: str = "", filters: object = None) -> object:
+        return self.users if filters == {"volume": NAME} else self.volume
 
     async def change(self, *_: object) -> Any:
         for file in self.files:
@@ -89,8 +90,9 @@ def test_tasks_start_once_the_folder_is_empty_or_the_note_is_gone(
         lambda engine: engine.files.clear(),
         lambda engine: setattr(engine, "error", "cannot mount another volume"),
         lambda engine: engine.volume.update(Mountpoint="/nowhere"),
+        lambda engine: engine.users.append({"Id": "database"}),
     ],
-    ids=["it had data", "nothing was copied", "another error", "the folder is not seen"],
+    ids=["it had data", "nothing was copied", "another error", "the folder is not seen", "in use"],
 )
 def test_other_failures_keep_no_task_waiting(
     tmp_path: Path, change: Callable[[Filling], None]

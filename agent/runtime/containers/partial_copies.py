@@ -40,9 +40,16 @@ class PartialCopies:
             yield
         except RuntimeFailure as failure:
             for note, folder in empty.items():
-                if failure.no_room and await _has_files(folder):
+                if failure.no_room and await _has_files(folder) and not await self._is_used(note):
                     self._save(note)
             raise
+
+    async def _is_used(self, note: Path) -> bool:
+        """Whether a container runs on the volume: the new files may be its data."""
+        with suppress(RuntimeFailure):
+            api = await self._engine.connect()
+            return bool(await self._engine.read(api.containers, filters={"volume": note.name}))
+        return False
 
     async def _to_fill(self, mounts: Iterable[Mount], names: OwnVolumes) -> Mapping[Path, Path]:
         """The empty folders that the engine may fill, by their notes. Raises RuntimeFailure."""
