@@ -44,11 +44,13 @@ class Filling:
 
 
 def waits(data: Path, *, is_saved: bool = True) -> str:
+    way_on = f"run `rm {data / NOTES / NAME}`" if is_saved else "restart the agent"
     return (
         f"the volume {NAME} may have only a part of the image's files, because the disk was full "
-        f"during their copy: make room and move all files out of {data}/volume, to have it filled "
-        "again"
-    ) + is_saved * f". `rm {data / NOTES / NAME}` on this node lets tasks start on it as it is"
+        f"during their copy. If it has data that you need, such as a restored backup, {way_on} on "
+        "this node: tasks then start on it as it is. Otherwise make room and move all files out of "
+        f"{data}/volume, to have it filled again"
+    )
 
 
 def of_new_agent(engine: Filling, mount: Mount = DATA) -> str:

@@ -129,10 +129,12 @@ def _has_entry(folder: Path) -> bool:
 
 
 def _waiting(note: Path, folder: Path, *, is_saved: bool) -> RuntimeFailure:
-    way_on = f". `rm {quote(str(note))}` on this node lets tasks start on it as it is"
+    """The safe way comes first: a note outlasts the removal of its volume, and a restore."""
+    way_on = f"run `rm {quote(str(note))}`" if is_saved else "restart the agent"
     return RuntimeFailure(
         f"the volume {note.name} may have only a part of the image's files, because the disk was "
-        f"full during their copy: make room and move all files out of {folder}, to have it "
-        f"filled again{way_on if is_saved else ''}",
+        "full during their copy. If it has data that you need, such as a restored backup, "
+        f"{way_on} on this node: tasks then start on it as it is. Otherwise make room and move all "
+        f"files out of {folder}, to have it filled again",
         temporary=True,
     )
