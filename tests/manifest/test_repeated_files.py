@@ -69,3 +69,13 @@ def test_a_path_that_returns_from_outside_is_another_one(tmp_path: Path, manifes
     (app := tmp_path / "app").mkdir()
     found = project(app, manifest, "../base/base.yaml", "../app/a.env", "a.env", "env_file")
     assert found.app.services[0].task.container.environment == {"FROM": "a"}
+
+
+def test_each_file_in_a_row_of_extends_lists_paths_from_its_own_folder(tmp_path: Path) -> None:
+    (tmp_path / "x/y").mkdir(parents=True)
+    (tmp_path / "x/y/base.yaml").write_text("services: {web: {image: i, env_file: c.env}}")
+    (tmp_path / "x/y/c.env").write_text("FROM=c")
+    for file, base in (("compose.yaml", "x/base.yaml"), ("x/base.yaml", "y/base.yaml")):
+        (tmp_path / file).write_text(EXTENDS.replace("BASE", base).replace(", KEY: [OWN]", ""))
+    web = load([tmp_path / "compose.yaml"], environment={}).app.services[0]
+    assert web.task.container.environment == {"FROM": "c"}
