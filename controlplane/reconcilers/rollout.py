@@ -1,12 +1,11 @@
 """Updates services to a new revision: replaces a limited number of old tasks at a time."""
 
 from collections.abc import Iterator, Sequence
-from itertools import chain, islice
+from itertools import islice
 
 from controlplane.reconcilers.allowed_failures import ends_release
 from controlplane.reconcilers.avoided_nodes import nodes_to_avoid
 from controlplane.reconcilers.braked import cannot_stop, is_braked, keeps_its_turn
-from controlplane.reconcilers.deadlines import allowed_ms
 from controlplane.reconcilers.delay_reasons import may_end
 from controlplane.reconcilers.drain import beside_moves, together_beside_moves
 from controlplane.reconcilers.failing import gets_another_try, has_failed_with_newest
@@ -22,6 +21,7 @@ from controlplane.reconcilers.growing import one_per_node
 from controlplane.reconcilers.heirs import stopping_for_heirs
 from controlplane.reconcilers.moving_sidecars import holds_only_left
 from controlplane.reconcilers.named_data import why_data_is_away
+from controlplane.reconcilers.never_ready import never_ready
 from controlplane.reconcilers.new_sharers import without_unfit_sharers
 from controlplane.reconcilers.replica_tasks import (
     Place,
@@ -41,7 +41,6 @@ from controlplane.reconcilers.surplus_tasks import is_joined, may_replace, overt
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.unready_leaders import directed, waits_for_renamed, waits_for_retry
 from controlplane.reconcilers.update_order import in_turn
-from controlplane.reconcilers.updated import has_data, keeps_new_version
 from controlplane.reconcilers.withdrawn import to_replace
 from controlplane.state.bound_paths import own_node, will_return
 from controlplane.state.colocation import leaders_of
@@ -51,24 +50,22 @@ from controlplane.state.former_revisions import (
     PROVEN_FIRST_RULES,
     has_been_good,
     is_outgoing,
-    left_by_rollback,
 )
 from controlplane.state.homes import is_spare_without_node
 from controlplane.state.records import Cause
 from controlplane.state.shares import is_in_steps
-from controlplane.state.tables import Service, Task
+from controlplane.state.tables import Service
 from orb.ids import Millis, TaskId
-from orb.lifecycle import ReleaseStatus
 from orb.spec import FailureAction
 
 
 def rollout(survey: Survey) -> Iterator[CreateTasks | StopTasks]:
     """Replace tasks of old revisions, unless the release has failed or waits for dependencies."""
-    never_ready = tuple(task.id for task in _never_ready(survey))
-    if never_ready:
+    late = tuple(task.id for task in never_ready(survey))
+    if late:
         reason = "it never became ready: the old version returns"
         is_marked = survey.state.rules >= PAUSES_SERVICES_RULES
-        yield StopTasks(tasks=never_ready, reason=reason, never_ready=is_marked)
+        yield StopTasks(tasks=late, reason=reason, never_ready=is_marked)
     yield from _left_by_completed(survey)
     chosen = without_early_sidecars(survey, without_held(survey, list(_chosen(survey))))
     chosen = without_unfit_sharers(survey, chosen)
@@ -200,50 +197,6 @@ def _left_by_completed(survey: Survey) -> Iterator[StopTasks]:
                 old = [task.id for task in place.wanted if task.revision != service.revision]
                 stops.setdefault((reason, successor), []).extend(old)
     yield from stopped({key: tasks for key, tasks in stops.items() if tasks})
-
-
-def _never_ready(survey: Survey) -> Iterator[Task]:
-    """New tasks of a paused release that did not become ready in time, so that the old version
-    returns. Only where the old task had to stop first or has crashed before a rollback; elsewhere
-    it still serves. Also in services that the pause does not hold: they have no other deadline.
-    But not in their updated replicas, whose data may no longer suit the old version."""
-    for key, places in survey.kept.items():
-        service = survey.state.services[key]
-        release = survey.release_of(service)
-        if release is None or release.status is not ReleaseStatus.PAUSED:
-            continue
-        is_held = survey.is_held(service)
-        if service.spec.update.failure_action is FailureAction.CONTINUE and not is_held:
-            continue
-        returns = survey.returnable_revision(service) or survey.after_exchange(service)
-        has_crashed = returns == left_by_rollback(survey.state, service)
-        if returns is not None and (service.stops_first or has_crashed):
-            due = (place for place in places if _may_return(survey, place, returns))
-            new = {service.revision}
-            if release.automatic and not release.paused_by and _may_leave(survey, service, returns):
-                new.add(service.opened)  # the failed one, if the rollback waits for a dependency
-            for task in chain.from_iterable(place.wanted for place in due):
-                is_new = task.revision in new and task.served_since is None
-                if is_new and survey.now - task.created_at > allowed_ms(service):
-                    yield task
-
-
-def _may_leave(survey: Survey, service: Service, old: int) -> bool:
-    """Whether the opened revision may make way for the *old* one: not after it has served data."""
-    state = survey.state
-    tasks = (task for one in state.replicas_in(service.key) for task in state.tasks_in(one.key))
-    has_served = any(task.served_since and task.revision == service.opened for task in tasks)
-    return service.opened != old and not (has_served and has_data(state, service, old))
-
-
-def _may_return(survey: Survey, place: Place, old: int) -> bool:
-    """Whether a pause may give the replica the *old* revision. Where the new one serves and has not
-    failed, a replica that was added has nothing to return to."""
-    service = place.service
-    if survey.is_held(service):
-        return not keeps_new_version(survey.state, place.replica.key, old)
-    had_old = any(task.revision != service.revision for task in place.ended)
-    return not place.has_left(old) and (had_old or survey.retained_revision(service) is not None)
 
 
 def _may_try(survey: Survey, place: Place) -> bool:
