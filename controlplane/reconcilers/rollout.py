@@ -125,21 +125,40 @@ def _due(survey: Survey, stuck: list[Place]) -> Iterator[Place]:
         old = [place for place in places if place.wanted and not place.count(service.revision)]
         ready = [place for place in old if _may_try(survey, place)]
         due = [place for place in ready if keeps_its_turn(survey, place) or _fits(survey, place)]
-        is_slowed = not is_in_steps(service) and any(is_braked(survey, one) for one in places)
-        fresh: list[Place] = []
-        for place in due:
-            is_down = is_slowed and all(task.served_since is None for task in place.wanted)
-            if is_down or _has_begun(survey, place) or _waits_in_vain(survey, place):
-                yield place
-            else:
-                fresh.append(place)
-        room = _room(survey, places, service) if fresh else 0
-        if room:
-            yield from islice(in_turn(survey, service, fresh), room)
-        else:
-            yield from islice(_on_awaited_copies(survey, places, fresh), 1)
+        yield from _with_turn(survey, service, places, due)
         if len(due) < len(ready) and _room(survey, places, service):
             stuck += (one for one in ready if one not in due and not why_data_is_away(survey, one))
+
+
+def _with_turn(
+    survey: Survey, service: Service, places: Sequence[Place], due: Sequence[Place]
+) -> Iterator[Place]:
+    """The *due* replicas that have a turn or need none."""
+    is_slowed = not is_in_steps(service) and any(is_braked(survey, one) for one in places)
+    fresh: list[Place] = []
+    again: list[Place] = []
+    for place in due:
+        is_down = is_slowed and all(task.served_since is None for task in place.wanted)
+        if _serves_again(survey, place):
+            again.append(place)
+        elif is_down or _has_begun(survey, place) or _waits_in_vain(survey, place):
+            yield place
+        else:
+            fresh.append(place)
+    if again:
+        others = [place for place in places if not _serves_again(survey, place)]
+        yield from _first(survey, again, others, _turns(survey, others, service, len(again)))
+    if fresh:
+        yield from _first(survey, fresh, places, _room(survey, places, service))
+
+
+def _first(
+    survey: Survey, waiting: Sequence[Place], places: Sequence[Place], room: int
+) -> Iterator[Place]:
+    """The *waiting* replicas that get a turn, if the updates of *places* leave so much *room*."""
+    if room:
+        return islice(in_turn(survey, waiting[0].service, waiting), room)
+    return islice(_on_awaited_copies(survey, places, waiting), 1)
 
 
 def _on_awaited_copies(
@@ -222,11 +241,6 @@ def _fits(survey: Survey, place: Place) -> bool:
 
 def _room(survey: Survey, places: Sequence[Place], service: Service) -> int:
     """How many more replicas may start to update now."""
-    update = service.spec.update
-    if survey.now < _pause_until(survey, service) or ends_release(survey, service):
-        return 0
-    if service.stops_first and not service.is_stateful and exchanges_replicas(survey, service):
-        return 0  # the new replicas use up the turn once they exist, so that an old one serves
     room = len(places)
     if is_in_steps(service):
         fresh = sum(_is_still_old(survey, place) for place in places)
@@ -235,9 +249,18 @@ def _room(survey: Survey, places: Sequence[Place], service: Service) -> int:
         if lacking >= service.spec.replicas > 0:
             fresh = 1  # none has a node: `size` then counts one of them
         room = wanted_new(survey, service) - (size(survey, service) - fresh)
-        if not service.stops_first:
-            return max(0, room)  # a step starts as a whole
-    if update.parallelism:
+    return _turns(survey, places, service, room)
+
+
+def _turns(survey: Survey, places: Sequence[Place], service: Service, room: int) -> int:
+    """How many of *room* further replicas may update beside those of *places* that do."""
+    update = service.spec.update
+    if survey.now < _pause_until(survey, service) or ends_release(survey, service):
+        return 0
+    if service.stops_first and not service.is_stateful and exchanges_replicas(survey, service):
+        return 0  # the new replicas use up the turn once they exist, so that an old one serves
+    starts_as_a_whole = is_in_steps(service) and not service.stops_first
+    if update.parallelism and not starts_as_a_whole:
         free = update.parallelism - _updates_in_progress(survey, places, service)
         room = min(room, 1 if free <= 0 and _may_go_on(survey, places, service) else free)
     return max(0, room)
@@ -329,6 +352,13 @@ def _has_begun(survey: Survey, place: Place) -> bool:
     if last is None or last.revision != service.revision:
         return False
     return came_since(service, last, survey.now)  # else it is from an earlier use of that revision
+
+
+def _serves_again(survey: Survey, place: Place) -> bool:
+    """Whether an old task that must stop first has returned after the new one failed, as in a
+    pause. Such replicas go before the others, but there may be more of them than `parallelism`."""
+    is_old = not place.count(place.service.revision) and any(task.ready for task in place.wanted)
+    return is_old and place.service.stops_first and _has_begun(survey, place)
 
 
 def _pause_until(survey: Survey, service: Service) -> Millis:

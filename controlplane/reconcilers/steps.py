@@ -112,8 +112,12 @@ def _why_observed(survey: Survey, service: Service, spec: RolloutSpec, reached_a
     if (reach.is_doubtful or reach.worse) and _is_watched(survey, service):
         return ""
     verdict = judge_view(survey.view, service)
-    has_doubts = verdict.is_doubtful or not _has_been_seen(survey, service)
-    if has_doubts and survey.now < reached_at + BAKES_MAX * spec.bake_ms:
+    patience = BAKES_MAX * spec.bake_ms
+    if verdict.is_doubtful and survey.now < reached_at + patience:
+        return ""
+    release = survey.release_of(service)  # its tasks may have crashed in a pause
+    began_at = max(reached_at, release.status_since) if release else reached_at
+    if survey.now < began_at + patience and not _has_been_seen(survey, service):
         return ""
     return verdict.basis
 
