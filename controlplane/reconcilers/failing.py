@@ -2,8 +2,10 @@
 
 from typing import Final, NamedTuple
 
+from controlplane.reconcilers.quitting import ends_unlike_before
 from controlplane.reconcilers.replica_tasks import (
     Place,
+    has_completed,
     has_failed,
     is_over,
     place_of,
@@ -57,9 +59,24 @@ def has_failed_with_newest(survey: Survey, release: Release, place: Place) -> bo
     """Whether the new revision cannot run here, or failed during the monitoring period."""
     if not place.ended or not survey.keeps(place.service, place.replica):
         return False
+    if has_quit(survey, place) and not gets_another_try(survey, place):
+        return True
     return _has_tried_enough(survey, release, place) or _failed_while_monitored(
         survey, release, place
     )
+
+
+def has_quit(survey: Survey, place: Place) -> bool:
+    """Whether the new version of a server has ended with exit code 0, and is not started again."""
+    release = survey.release_of(place.service) if ends_unlike_before(place) else None
+    return release is not None and is_watched(survey.state, release, place.service)
+
+
+def has_done_its_work(survey: Survey, place: Place) -> bool:
+    """Whether the newest revision has completed here, and its exit code 0 was no failure."""
+    if place.last is None or not has_completed(place, survey.now):
+        return False
+    return not (has_failed(place, place.last) or has_quit(survey, place))
 
 
 def joins_failed(survey: Survey, release: Release, place: Place) -> bool:
@@ -123,7 +140,7 @@ def gets_another_try(survey: Survey, place: Place) -> bool:
     good = last_done(survey.state, release.app, release.number)
     is_left = service.release > (0 if good is None else good.number)
     is_from_before = last.revision == service.revision and last.created_at < release.status_since
-    return is_left and is_from_before and has_failed(place, last)
+    return is_left and is_from_before and (has_failed(place, last) or has_quit(survey, place))
 
 
 def may_relapse(survey: Survey, service: Service) -> bool:

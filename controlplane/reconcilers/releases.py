@@ -14,6 +14,7 @@ from controlplane.reconcilers.failing import (
     Failure,
     failed_at_first,
     has_failed_with_newest,
+    has_quit,
     is_watched,
     joins_failed,
     may_relapse,
@@ -269,7 +270,7 @@ def is_settled(survey: Survey, place: Place) -> bool:
     if not survey.keeps(service, place.replica):
         return not place.wanted
     if not place.wanted:
-        is_done = is_over(place, survey.now) and place.last is not None
+        is_done = is_over(place, survey.now) and not has_quit(survey, place)
         return not survey.may_start(service, place.replica) or (
             is_done and place.last is not None and has_succeeded(place.last)
         )

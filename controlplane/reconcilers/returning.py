@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
+from controlplane.reconcilers.quitting import ends_unlike_before
 from controlplane.reconcilers.replica_tasks import (
     Place,
     has_completed,
@@ -180,6 +181,8 @@ def _has_just_failed(place: Place) -> bool:
     last = place.ended[-1] if place.ended else None
     if last is None or last.since in place.replica.failures:
         return last is not None
+    if last is place.last and ends_unlike_before(place):
+        return True
     is_new = last.revision == place.service.revision or (
         last.never_ready and last.revision == place.service.opened
     )

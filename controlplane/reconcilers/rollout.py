@@ -8,7 +8,11 @@ from controlplane.reconcilers.avoided_nodes import nodes_to_avoid
 from controlplane.reconcilers.braked import cannot_stop, is_braked, keeps_its_turn
 from controlplane.reconcilers.delay_reasons import may_end
 from controlplane.reconcilers.drain import beside_moves, together_beside_moves
-from controlplane.reconcilers.failing import gets_another_try, has_failed_with_newest
+from controlplane.reconcilers.failing import (
+    gets_another_try,
+    has_done_its_work,
+    has_failed_with_newest,
+)
 from controlplane.reconcilers.first_data import without_early_sidecars
 from controlplane.reconcilers.fitting import (
     finds_data,
@@ -27,7 +31,6 @@ from controlplane.reconcilers.replica_tasks import (
     Place,
     came_since,
     failures_of,
-    has_completed,
     is_over,
     next_try_at,
     replacements,
@@ -209,7 +212,7 @@ def _left_by_completed(survey: Survey) -> Iterator[StopTasks]:
         if survey.has_both(service) or service.opened != service.revision:
             continue
         for place in places:
-            is_outlived = has_completed(place, survey.now) and not may_end(survey, place)
+            is_outlived = has_done_its_work(survey, place) and not may_end(survey, place)
             if place.wanted and is_outlived:
                 successor = service.revision if survey.state.rules >= PROVEN_FIRST_RULES else 0
                 reason = f"update to release {service.revision}"
@@ -330,7 +333,7 @@ def _is_updating(survey: Survey, place: Place) -> bool:
         return not is_over(place, survey.now) or gets_another_try(survey, place)
     new = [task for task in place.wanted if task.revision == place.service.revision]
     if not new:
-        return _has_begun(survey, place) and not has_completed(place, survey.now)
+        return _has_begun(survey, place) and not has_done_its_work(survey, place)
     if not any(may_replace(survey, task) for task in new):
         return True
     if survey.has_both(place.service):

@@ -3,9 +3,9 @@
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from controlplane.reconcilers.failing import has_failed_with_newest, is_watched
+from controlplane.reconcilers.failing import has_done_its_work, has_failed_with_newest, is_watched
 from controlplane.reconcilers.gate import judge_view
-from controlplane.reconcilers.replica_tasks import Place, has_completed
+from controlplane.reconcilers.replica_tasks import Place
 from controlplane.reconcilers.silent_nodes import informed_at
 from controlplane.reconcilers.single_sidecars import single_sidecar
 from controlplane.reconcilers.survey import Survey
@@ -223,7 +223,7 @@ def proven(survey: Survey, service: Service) -> int:
 def _is_proven(survey: Survey, place: Place) -> bool:
     new = (task for task in place.wanted if task.revision == place.service.revision)
     serves = any(survey.is_proven(t) and not missing_sidecar(survey.state, t) for t in new)
-    return serves or has_completed(place, survey.now)
+    return serves or has_done_its_work(survey, place)
 
 
 def _has_old(survey: Survey, service: Service) -> bool:

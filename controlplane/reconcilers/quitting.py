@@ -1,0 +1,25 @@
+"""Recognises a server whose new version ends with exit code 0, such as one that goes into the
+background. `restart: on-failure` does not start it again, but it has not completed any work."""
+
+from controlplane.reconcilers.replica_tasks import Place
+from controlplane.reconcilers.sweep import PROVE_MS
+from controlplane.reconcilers.updated import watch_ms
+from controlplane.state.last_tasks import ended_by_itself, has_succeeded, runs_once
+from orb.spec import RestartCondition
+
+
+def ends_unlike_before(place: Place) -> bool:
+    """Whether the newest revision of a server has ended with 0 within its monitoring period, where
+    an older one has served without such an end."""
+    service, last = place.service, place.last
+    if service.spec.restart.condition is not RestartCondition.ON_FAILURE or runs_once(service.spec):
+        return False
+    if last is None or last.revision != service.revision or place.count(service.revision):
+        return False
+    served_ms = last.since - (last.served_since or last.since)
+    if not has_succeeded(last) or served_ms > max(watch_ms(service), PROVE_MS):
+        return False
+    tasks = (*place.wanted, *place.stopping, *place.ended)
+    old = [task for task in tasks if task.revision != service.revision]
+    has_served = any(task.served_since and not ended_by_itself(task) for task in old)
+    return has_served and not any(map(has_succeeded, old))

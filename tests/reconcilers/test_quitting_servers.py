@@ -1,0 +1,100 @@
+"""The new version of a server that ends with exit code 0 has not completed any work."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.state.commands import Steering, SteerRollout, UndoRelease
+from orb.lifecycle import ReleaseStatus, TaskState
+from orb.spec import FailureAction, Port, RestartCondition, RestartPolicy, UpdateOrder
+from orb.work import Report
+from tests.reconcilers.rejoin_histories import SHOP
+from tests.reconcilers.test_rollback_with_dependencies import Shop, server
+
+ON_FAILURE = RestartPolicy(condition=RestartCondition.ON_FAILURE)
+ONCE_MORE = RestartPolicy(attempts_max=1)
+PORTS = (Port(target=80, published=8080),)
+WHY = 'it ended with exit code 0; if it is meant to run once, give it `restart: "no"`'
+
+
+class Quitting(Shop):
+    """Versions that begin with `quits` do so, until the cause is repaired."""
+
+    is_repaired = False
+
+    def _run(self, task):
+        if self.version(task).startswith("quits") and not self.is_repaired:
+            return Report(task=task.id, state=TaskState.STOPPED, exit_code=0)
+        return super()._run(task)
+
+    def ready(self):
+        return {task.id: self.version(task) for task in self.toy.state.tasks.values() if task.ready}
+
+
+def web(version, restart=ON_FAILURE, ports=PORTS, **update):
+    spec = server("web::2", version)
+    update = replace(spec.update, **{"order": UpdateOrder.START_FIRST, **update})
+    return replace(spec, task=replace(spec.task, ports=ports), restart=restart, update=update)
+
+
+@pytest.mark.parametrize("restart", [ON_FAILURE, ONCE_MORE])
+@pytest.mark.parametrize(
+    ("order", "untouched"), [(UpdateOrder.START_FIRST, 2), (UpdateOrder.STOP_FIRST, 1)]
+)
+@pytest.mark.parametrize(
+    ("action", "end"),
+    [
+        (FailureAction.ROLLBACK, (3, ReleaseStatus.DONE)),
+        (FailureAction.PAUSE, (2, ReleaseStatus.PAUSED)),
+    ],
+)
+def test_the_release_fails_and_the_old_version_serves(restart, order, untouched, action, end):
+    shop = Quitting().apply(web("1", restart, order=order, failure_action=action))
+    before = shop.ready()
+    after = shop.apply(web("quits", restart, order=order, failure_action=action)).ready()
+    assert (shop.toy.release()[:2], [*after.values()]) == (end, ["1", "1"])
+    assert len(before.keys() & after.keys()) == untouched
+    assert shop.toy.state.releases[SHOP][2].message.endswith(WHY)
+
+
+@pytest.mark.parametrize("order", UpdateOrder)
+@pytest.mark.parametrize(
+    ("is_repaired", "status", "version"),
+    [(True, ReleaseStatus.DONE, "quits"), (False, ReleaseStatus.PAUSED, "1")],
+)
+def test_a_resume_tries_it_again(order, is_repaired, status, version):
+    old, new = (web(one, order=order, failure_action=FailureAction.PAUSE) for one in ("1", "quits"))
+    shop = Quitting().apply(old).apply(new)
+    shop.is_repaired = is_repaired
+    shop.toy.do(SteerRollout(app=SHOP, wish=Steering.RESUME))
+    shop.toy.run(60, 3_000)
+    assert (shop.toy.release()[1], [*shop.ready().values()]) == (status, [version] * 2)
+
+
+@pytest.mark.parametrize(
+    ("order", "left"), [(UpdateOrder.START_FIRST, 2), (UpdateOrder.STOP_FIRST, 0)]
+)
+def test_a_release_that_continues_does_not_count_as_done(order, left):
+    update = {"order": order, "failure_action": FailureAction.CONTINUE}
+    shop = Quitting().apply(web("1", **update)).apply(web("quits", **update))
+    assert (shop.toy.release()[1], len(shop.ready())) == (ReleaseStatus.FAILED, left)
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        (web("quits"), web("quits too")),
+        (web("1", ports=()), web("quits", ports=())),
+        (web("1"), web("quits", RestartPolicy(condition=RestartCondition.NONE))),
+    ],
+)
+def test_work_may_end(old, new):
+    shop = Quitting().apply(old).apply(new)
+    assert shop.toy.release() == (2, ReleaseStatus.DONE, "")
+
+
+def test_an_undo_may_return_to_a_version_that_ends():
+    shop = Quitting().apply(web("quits")).apply(web("1"))
+    shop.toy.do(UndoRelease(app=SHOP))
+    shop.toy.run(60, 5_000)
+    assert (shop.toy.release(), shop.toy.living()) == ((3, ReleaseStatus.DONE, ""), [])
