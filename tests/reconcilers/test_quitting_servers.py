@@ -4,12 +4,21 @@ from dataclasses import replace
 
 import pytest
 
-from controlplane.state.commands import Steering, SteerRollout, UndoRelease
+from controlplane.api.look import Filter
+from controlplane.api.status import status as status_of
+from controlplane.state.commands import (
+    ReportTasks,
+    RestartServices,
+    Steering,
+    SteerRollout,
+    UndoRelease,
+)
 from orb.lifecycle import ReleaseStatus, TaskState
 from orb.spec import FailureAction, Port, RestartCondition, RestartPolicy, UpdateOrder
 from orb.work import Report
+from tests.api.looks import a_look
 from tests.reconcilers.rejoin_histories import SHOP
-from tests.reconcilers.test_rollback_with_dependencies import Shop, server
+from tests.reconcilers.test_rollback_with_dependencies import MIGRATE, Shop, server
 
 ON_FAILURE = RestartPolicy(condition=RestartCondition.ON_FAILURE)
 ONCE_MORE = RestartPolicy(attempts_max=1)
@@ -98,3 +107,39 @@ def test_an_undo_may_return_to_a_version_that_ends():
     shop.toy.do(UndoRelease(app=SHOP))
     shop.toy.run(60, 5_000)
     assert (shop.toy.release(), shop.toy.living()) == ((3, ReleaseStatus.DONE, ""), [])
+
+
+def problems(shop):
+    """Those of services: the nodes of this cluster have no proxy."""
+    view = status_of(replace(a_look(shop.toy.state), now=shop.toy.now), Filter())
+    return tuple(one for one in view.problems if one.startswith("shop."))
+
+
+def test_status_names_a_server_that_has_ended_later_and_how_to_start_it():
+    shop = Quitting().apply(web("1"))
+    task = shop.toy.state.tasks[min(shop.ready())]
+    ended = Report(task=task.id, state=TaskState.STOPPED, exit_code=0)
+    shop.toy.do(ReportTasks(node=task.node, reports=(ended,)))
+    shop.toy.run(60, 5_000)
+    assert problems(shop) == (
+        (
+            "shop.web: 1 of 2 ended with exit code 0, after which `restart: on-failure` starts no "
+            "other task; `orbctl rollout restart shop.web` does. Give it `restart: always` if it "
+            'must keep running, or `restart: "no"` if it runs once'
+        ),
+    )
+    shop.toy.do(RestartServices(app=SHOP, services=("web",)))
+    shop.toy.run(60, 5_000)
+    assert (problems(shop), len(shop.ready())) == ((), 2)
+
+
+@pytest.mark.parametrize(
+    "services",
+    [
+        [web("quits", ports=())],
+        [web("quits", RestartPolicy(condition=RestartCondition.NONE))],
+        [web("quits"), server("api::1", "1", replace(MIGRATE, service="web"))],
+    ],
+)
+def test_status_does_not_name_completed_work(services):
+    assert problems(Quitting().apply(*services)) == ()

@@ -6,13 +6,15 @@ from controlplane.api.look import Filter, Look
 from controlplane.api.status import status
 from controlplane.raft.log import LogStatus, Role
 from controlplane.state.former_revisions import is_outgoing
+from controlplane.state.last_tasks import has_succeeded
+from controlplane.state.lost_work import is_awaited
 from controlplane.state.scaling import all_in_force
 from controlplane.state.suitability import Suitability
-from controlplane.state.tables import Release, State
+from controlplane.state.tables import Release, Service, State, Task
 from orb.cluster import StatusView
 from orb.ids import AppKey, NodeName, ServerName, ServiceKey
 from orb.lifecycle import Desired, NodeStatus, ReleaseStatus, TaskState
-from orb.spec import AppSpec, ServiceSpec
+from orb.spec import AppSpec, RestartCondition, ServiceSpec
 from tests.simulation.agents import Agent
 from tests.simulation.checks import may_finish
 from tests.simulation.control import Control
@@ -163,7 +165,8 @@ def untrue(control: Control, agents: Mapping[NodeName, Agent]) -> Iterator[str]:
     is_well = all(node.status is NodeStatus.READY for node in state.nodes.values())
     is_served = all(task.ready for task in state.tasks.values() if task.wanted)
     if is_well and is_served and not any(is_excused(state, app) for app in state.apps):
-        problems = view.problems if len(view.problems) != _global_without_node(state) else ()
+        expected = _global_without_node(state) + _ended_servers(state)
+        problems = view.problems if len(view.problems) != expected else ()
         yield from (f"status complains: {problem}" for problem in problems)
 
 
@@ -175,6 +178,25 @@ def _global_without_node(state: State) -> int:
         for spec in (service.spec for service in state.services.values())
         if spec.is_global and not spec.is_job
     )
+
+
+def _ended_servers(state: State) -> int:
+    """The number of services with requests and `on-failure` whose program ends; `status` names
+    each, unless it is a job or others wait for it."""
+    return sum(
+        bool(spec.task.ports or spec.ingress)
+        and spec.restart.condition is RestartCondition.ON_FAILURE
+        and not (spec.is_job or spec.restart.ends_if_lost or is_awaited(state, service))
+        and any(map(has_succeeded, _last_tasks(state, service)))
+        for service in state.services.values()
+        for spec in (service.spec,)
+    )
+
+
+def _last_tasks(state: State, service: Service) -> Iterator[Task]:
+    for replica in state.replicas_in(service.key):
+        if service.spec.is_global or replica.key.number <= service.spec.replicas:
+            yield from state.tasks_in(replica.key)[-1:]
 
 
 def _running(state: State, agents: Mapping[NodeName, Agent]) -> int:
