@@ -28,18 +28,24 @@ from controlplane.reconcilers.replica_tasks import (
 from controlplane.reconcilers.silent_nodes import informed_at
 from controlplane.reconcilers.surplus_tasks import lasting_parts
 from controlplane.reconcilers.survey import Survey
+from controlplane.reconcilers.sweep import PROVE_MS
 from controlplane.state import colocation
 from controlplane.state.commands import CreateTasks, StopTasks
-from controlplane.state.last_tasks import runs_once, without_outlived
+from controlplane.state.last_tasks import (
+    ended_by_itself,
+    has_completed_work,
+    runs_once,
+    without_outlived,
+)
 from controlplane.state.records import Cause
-from controlplane.state.tables import Service, Task
+from controlplane.state.tables import ENDED_TASKS_PER_REPLICA_MAX, Service, Task
 from orb.ids import Millis, ReplicaKey
 from orb.lifecycle import Availability, TaskState
 
 MOVES_DIVISOR: Final = 4
 """A quarter of a service's replicas, but at least one, may move at the same time."""
 GETS_READY_MS: Final = Millis(60_000)
-"""A replica of a service that stops first waits this long for the one before it to be ready."""
+"""A replica that stops first waits this long for one that is not ready, unless its move is why."""
 WAITS_IN_VAIN_MS: Final = Millis(15_000)
 """A new task that has waited for a node for this long no longer holds up other replicas."""
 
@@ -149,7 +155,12 @@ def _chosen(survey: Survey, plan: DrainPlan) -> Iterator[Place]:
         places = [part for place in kept for part in lasting_parts(survey, place)]
         leaving = [p for p in places if any(survey.is_leaving(task) for task in p.wanted)]
         if leaving and not starts_no_tasks(survey, service):
-            yield from islice(_to_move(survey, leaving, plan), _room(survey, places, service))
+            down = [place for place in places if _is_down_after_move(survey, place)]
+            room = _room(survey, places, service, down)
+            if down and not room:
+                leaving = [place for place in leaving if not _has_served(place)]
+                room = _room(survey, places, service)
+            yield from islice(_to_move(survey, leaving, plan), room)
 
 
 def _under_way(survey: Survey) -> Iterator[Move]:
@@ -243,8 +254,29 @@ def why_it_is_kept(survey: Survey, task: Task) -> str:
         return ""
     for place in survey.parts(whole):
         if task in place.wanted and _must_stop_first(survey, place):
-            return "" if _follows_later(survey, place) else why_no_node_takes(survey, place)
+            if _follows_later(survey, place):
+                return ""
+            return why_no_node_takes(survey, place) or _why_none_stops(survey, place)
     return ""
+
+
+def _why_none_stops(survey: Survey, place: Place) -> str:
+    """The replica that takes too long to serve again, if *place* has to wait for it."""
+    kept = survey.kept.get(place.service.key, ())
+    parts = (part for one in kept for part in lasting_parts(survey, one))
+    late = [one for one in parts if _is_down_after_move(survey, one) and _is_late(survey, one)]
+    if len(late) < _moves_max(place.service) or not _has_served(place):
+        return ""
+    return f"{late[0].replica.key.name} does not serve again, so no further replica stops"
+
+
+def _is_late(survey: Survey, place: Place) -> bool:
+    """Whether the replica has been down for a while or for good, and not just for its image."""
+    if not place.wanted and is_over(place, survey.now):
+        return True
+    since = (_last_that_worked(survey, place) or place.ended[0]).since
+    is_starting = any(task.state is not TaskState.RUNNING for task in place.wanted)
+    return survey.now - since > GETS_READY_MS and not (is_starting or place.stopping)
 
 
 def _must_stop_first(survey: Survey, place: Place) -> bool:
@@ -277,10 +309,49 @@ def _follows_later(survey: Survey, place: Place) -> bool:
     return any(task.state is TaskState.RUNNING and survey.is_leaving(task) for task in beside)
 
 
-def _room(survey: Survey, places: Sequence[Place], service: Service) -> int:
-    """How many more replicas of the service may start to move."""
-    moving = sum(_is_moving(survey, place) for place in places)
-    return max(0, max(1, service.spec.replicas // MOVES_DIVISOR) - moving)
+def _room(
+    survey: Survey, places: Sequence[Place], service: Service, down: Sequence[Place] = ()
+) -> int:
+    """How many more replicas of the service may start to move, if those that are *down* count."""
+    waiting = {place.number for place in down}
+    moving = sum(place.number in waiting or _is_moving(survey, place) for place in places)
+    return max(0, _moves_max(service) - moving)
+
+
+def _moves_max(service: Service) -> int:
+    return max(1, service.spec.replicas // MOVES_DIVISOR)
+
+
+def _has_served(place: Place) -> bool:
+    return any(task.served_since is not None for task in place.wanted)
+
+
+def _is_down_after_move(survey: Survey, place: Place) -> bool:
+    """Whether the replica has stopped for a move, and no task has worked since. It keeps its turn,
+    because the others would probably fail too. After many failures its move is forgotten."""
+    spec = place.service.spec
+    if not _must_stop_first(survey, place):
+        return False
+    if spec.is_job or not (spec.task.ports or spec.ingress):
+        is_done = place.last is not None and has_completed_work(spec, place.last)
+        if is_done or runs_once(spec):
+            return False
+    last = _last_that_worked(survey, place)
+    return len(place.ended) >= ENDED_TASKS_PER_REPLICA_MAX if last is None else last.drained
+
+
+def _last_that_worked(survey: Survey, place: Place) -> Task | None:
+    """The newest task that serves, has served for a while, or served until Orb gave it up."""
+
+    def has_worked(task: Task) -> bool:
+        if task.served_since is None:
+            return False
+        served_ms = (task.since if task.ended else survey.now) - task.served_since
+        is_given_up = not (task.wanted or ended_by_itself(task))
+        return is_given_up or served_ms >= (PROVE_MS if task.ready else GETS_READY_MS)
+
+    worked = filter(has_worked, (*place.ended, *place.stopping, *place.wanted))
+    return max(worked, key=lambda task: (task.wanted, task.id), default=None)
 
 
 def _holds_nobody_up(survey: Survey, task: Task) -> bool:

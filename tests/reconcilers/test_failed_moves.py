@@ -1,0 +1,107 @@
+"""A drain stops no further replica while the one that it has stopped does not serve again."""
+
+import pytest
+
+from controlplane.reconcilers.drain import why_it_is_kept
+from controlplane.state.commands import RegisterNode, RestartServices, SetAvailability
+from orb.ids import NodeName
+from orb.lifecycle import Availability, TaskState
+from orb.spec import Port, RestartCondition, RestartPolicy, UpdateConfig, UpdateOrder
+from orb.work import Report
+from tests.factories import a_service_spec, a_task_spec, some_facts
+from tests.reconcilers.rejoin_histories import SHOP
+from tests.reconcilers.seeing import seen_by
+from tests.reconcilers.settling import Toy, failed
+
+PORTS = (Port(target=80),)
+ALWAYS = RestartPolicy()
+NEVER = RestartPolicy(condition=RestartCondition.NONE)
+THREE_TIMES = RestartPolicy(condition=RestartCondition.ON_FAILURE, attempts_max=3)
+IN_A_WINDOW = RestartPolicy(attempts_max=1, window_ms=600_000)
+
+
+def crashes(task):
+    return failed(task)
+
+
+def crashes_soon(task):
+    return failed(task) if task.ready else None
+
+
+def exits(task):
+    return Report(task=task.id, state=TaskState.STOPPED, exit_code=0)
+
+
+def hangs(task):
+    return Report(task=task.id, state=TaskState.RUNNING)
+
+
+def drained(restart, elsewhere, order=UpdateOrder.STOP_FIRST, ports=PORTS):
+    """Three replicas on n1, after a drain to a node where tasks behave as *elsewhere* says."""
+    toy = Toy(nodes=1)
+    task, update = a_task_spec(ports=ports), UpdateConfig(order=order)
+    toy.apply_app(a_service_spec(replicas=3, restart=restart, update=update, task=task))
+    toy.run(60, 10_000)
+    toy.do(RegisterNode(facts=some_facts("n2")))
+    toy.behaviour = lambda task: elsewhere(task) if task.node == "n2" else None
+    toy.do(
+        SetAvailability(node=NodeName("n1"), availability=Availability.DRAINING, job_timeout_ms=0)
+    )
+    toy.run(20, 1_000)
+    toy.run(100, 20_000)
+    return toy
+
+
+def left(toy):
+    return [task.replica.name for task in toy.state.tasks_at(NodeName("n1"))]
+
+
+def reasons(toy):
+    tasks = toy.state.tasks_at(NodeName("n1"))
+    return seen_by(lambda seen: (why_it_is_kept(seen, one) for one in tasks), toy.state, toy.now)
+
+
+@pytest.mark.parametrize(
+    ("restart", "elsewhere"),
+    [
+        (ALWAYS, hangs),
+        (ALWAYS, crashes_soon),
+        (THREE_TIMES, crashes),
+        (THREE_TIMES, crashes_soon),
+        (THREE_TIMES, exits),
+        (IN_A_WINDOW, crashes),
+        (NEVER, crashes),
+    ],
+)
+def test_the_others_keep_serving(restart, elsewhere):
+    toy = drained(restart, elsewhere)
+    why = "web/1 does not serve again, so no further replica stops"
+    assert (left(toy), reasons(toy)) == (["web/2", "web/3"], [why, why])
+
+
+def test_servers_without_restarts_stop_in_turn_and_work_stops_at_the_timeout():
+    assert left(drained(NEVER, hangs, UpdateOrder.START_FIRST)) == ["web/2", "web/3"]
+    assert left(drained(NEVER, hangs, UpdateOrder.START_FIRST, ports=())) == []
+
+
+def test_the_drain_goes_on_when_a_slow_replica_is_ready():
+    toy = drained(ALWAYS, hangs)
+    toy.behaviour = lambda task: Report(task=task.id, state=TaskState.RUNNING, ready=True)
+    toy.run(10, 1_000)
+    assert toy.living() == [f"web/{number}@n2 r1 RUNNING" for number in (1, 2, 3)]
+
+
+def test_a_restart_ends_the_wait_for_a_replica_without_attempts():
+    toy = drained(THREE_TIMES, crashes)
+    toy.behaviour = lambda _: None
+    toy.do(RestartServices(app=SHOP, services=("web",)))
+    toy.run(30, 1_000)
+    assert toy.living() == [f"web/{number}@n2 r2 RUNNING" for number in (1, 2, 3)]
+
+
+def test_the_replica_that_is_down_can_move_again():
+    toy = drained(ALWAYS, hangs)
+    toy.do(RegisterNode(facts=some_facts("n3")))
+    toy.set_availability("n2", Availability.DRAINING)
+    toy.run(10, 1_000)
+    assert toy.living() == [f"web/{number}@n3 r1 RUNNING" for number in (1, 2, 3)]
