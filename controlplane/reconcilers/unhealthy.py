@@ -12,7 +12,12 @@ from typing import Final
 from controlplane.reconcilers.replica_tasks import repeats_work
 from controlplane.state.finishing import is_meant_to_end
 from controlplane.state.former_revisions import earlier_spec, last_done
-from controlplane.state.last_tasks import attempts, has_succeeded
+from controlplane.state.last_tasks import (
+    attempts,
+    ended_by_itself,
+    has_completed_work,
+    has_succeeded,
+)
 from controlplane.state.lost_work import is_awaited
 from controlplane.state.tables import (
     ATTEMPTS_COUNTED_MAX,
@@ -66,10 +71,13 @@ def to_end(
             is_first = place == 0 and not is_replacing
             if is_first or now - failing[task.id] >= _settle_ms(state.spec_of(task)):
                 yield task
-    elif len(wanted) == 1:
-        if not likely_causes(state, service) or now - failing[proven[0].id] >= TRIAL_MS:
-            yield proven[0]
-    elif not is_replacing and not _has_replaced_recently(state, service, old, now):
+        return
+    since = failing[proven[0].id]
+    if len(wanted) == 1:
+        is_due = not likely_causes(state, service) or now - since >= TRIAL_MS
+    else:
+        is_due = not is_replacing and not _has_replaced_recently(state, service, old, now)
+    if is_due and not _has_lost_a_replica(state, service, since):
         yield proven[0]
 
 
@@ -250,6 +258,20 @@ def _serves(state: State, task: Task) -> bool:
 def _is_recent_replacement(task: Task, now: Millis) -> bool:
     """Whether the task is a replacement that has not been healthy yet."""
     return task.served_since is None and now - task.created_at < TRIAL_MS
+
+
+def _has_lost_a_replica(state: State, service: Service, failing_since: Millis) -> bool:
+    """Whether a replica is without a task after one that ended during this failure or just before:
+    it waits for its next attempt, or has none left. The successor of another might fail too."""
+    for replica in state.replicas_in(service.key):
+        tasks = state.tasks_in(replica.key)
+        if not tasks or any(task.wanted for task in tasks):
+            continue
+        last = tasks[-1]
+        is_done = repeats_work(service) and has_completed_work(service.spec, last)
+        if ended_by_itself(last) and not is_done and last.since > failing_since - PAUSE_MS:
+            return True
+    return False
 
 
 def _has_replaced_recently(

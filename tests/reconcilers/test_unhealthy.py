@@ -319,3 +319,29 @@ def test_a_service_that_has_completed_is_no_cause_and_delays_no_replacement(
     done = a_task(2, "db/1", node="n1", state=TaskState.STOPPED, exit_code=0)
     state = a_state(web, other, was_ready(1), replace(done, desired=Desired.RUN))
     assert (list(likely_causes(state, web)), ended(state, 1)) == (causes, [] if causes else [1])
+
+
+def a_crash(number: int, replica: int, at: Millis = LATER) -> Task:
+    return replace(replacement(number, replica), state=TaskState.FAILED, since=at)
+
+
+@pytest.mark.parametrize("replicas", [2, 3])
+@pytest.mark.parametrize(
+    "last", [a_crash(9, 1), replace(a_crash(9, 1), state=TaskState.STOPPED, exit_code=0)]
+)
+def test_no_other_is_ended_while_the_one_that_was_tried_has_no_task(
+    replicas: int, last: Task
+) -> None:
+    others = range(2, replicas + 1)
+    state = a_state(a_web(replicas), replace(last, desired=Desired.RUN), *map(was_ready, others))
+    assert ended(state, *others) == []
+    assert ended(state, *others, now=Millis(LATER + 10 * TRIAL_MS)) == []
+
+
+def test_a_replica_that_ended_long_before_or_has_done_its_work_delays_no_replacement() -> None:
+    long_before = replace(a_crash(9, 1, NOW), desired=Desired.RUN)
+    assert ended(a_state(a_web(2), long_before, was_ready(2)), 2) == [2]
+    done = replace(a_crash(9, 1), state=TaskState.STOPPED, exit_code=0, desired=Desired.RUN)
+    work = portless(RestartCondition.ON_FAILURE)
+    work = replace(work, spec=replace(work.spec, replicas=2))
+    assert ended(a_state(work, done, was_ready(2)), 2) == [2]
