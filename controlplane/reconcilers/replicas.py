@@ -206,7 +206,8 @@ def _is_needed(survey: Survey, service: Service) -> bool:
         return False
     keys = [ReplicaKey(*service.key, number) for number in range(1, spec.replicas + 1)]
     places = (place_of(survey.state, service, key) for key in keys)
-    if any(
+    serves_by_load = spec.autoscale is not None and bool(spec.task.ports or spec.ingress)
+    if not serves_by_load and any(
         place is not None and not place.wanted and is_over(place, survey.now) for place in places
     ):
         return False  # one has completed or failed for good, so do not wait for the others

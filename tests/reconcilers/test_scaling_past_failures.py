@@ -1,0 +1,41 @@
+"""Autoscaling does not stop the last replicas that serve for one that has ended for good."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.state.choices import ChooseReplicas
+from controlplane.state.commands import RestartServices
+from orb.autoscale import Autoscale
+from tests.factories import a_service_key, a_service_spec, a_task_spec
+from tests.reconcilers.rejoin_histories import SHOP
+from tests.reconcilers.settling import Toy
+from tests.reconcilers.test_failed_moves import PORTS, THREE_TIMES, crashes, exits
+
+
+def scaled_down(ends, ports=PORTS):
+    toy, task = Toy(nodes=1), a_task_spec(ports=ports)
+    autoscale = Autoscale(least=1, most=2, requests=10)
+    spec = a_service_spec(replicas=1, restart=THREE_TIMES, task=task)
+    toy.apply_app(replace(spec, autoscale=autoscale))
+    toy.run(60, 10_000)
+    toy.do(ChooseReplicas(service=a_service_key(), old=1, new=2, metric="requests"))
+    toy.behaviour = lambda task: ends(task) if task.replica.number == 1 else None
+    toy.run(60, 10_000)
+    toy.behaviour = lambda _: None
+    toy.do(ChooseReplicas(service=a_service_key(), old=2, new=1, metric="requests"))
+    toy.run(60, 10_000)
+    return toy
+
+
+@pytest.mark.parametrize("ends", [crashes, exits])
+def test_a_surplus_server_stays_until_the_remaining_one_is_started_again(ends):
+    toy = scaled_down(ends)
+    assert toy.living() == ["web/2@n1 r1 RUNNING"]
+    toy.do(RestartServices(app=SHOP, services=("web",)))
+    toy.run(60, 10_000)
+    assert toy.living() == ["web/1@n1 r2 RUNNING"]
+
+
+def test_surplus_work_stops():
+    assert scaled_down(exits, ports=()).living() == []
