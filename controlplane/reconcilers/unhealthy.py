@@ -77,7 +77,7 @@ def to_end(
         is_due = not likely_causes(state, service) or now - since >= TRIAL_MS
     else:
         is_due = not is_replacing and not _has_replaced_recently(state, service, old, now)
-    if is_due and not _has_lost_a_replica(state, service, since):
+    if is_due and not _has_lost_a_replica(state, service, since, now):
         yield proven[0]
 
 
@@ -260,16 +260,22 @@ def _is_recent_replacement(task: Task, now: Millis) -> bool:
     return task.served_since is None and now - task.created_at < TRIAL_MS
 
 
-def _has_lost_a_replica(state: State, service: Service, failing_since: Millis) -> bool:
-    """Whether a replica is without a task after one that ended during this failure or just before:
-    it waits for its next attempt, or has none left. The successor of another might fail too."""
+def _has_lost_a_replica(state: State, service: Service, failing_since: Millis, now: Millis) -> bool:
+    """Whether a replica is between two attempts, or has lately had its last one, and only fails
+    since this failure or just before. The successor of another might fail too. An older attempt
+    counts only while a likely cause lasts: nothing else would ever end the wait."""
+    began = failing_since - PAUSE_MS
     for replica in state.replicas_in(service.key):
         tasks = state.tasks_in(replica.key)
         if not tasks or any(task.wanted for task in tasks):
             continue
         last = tasks[-1]
         is_done = repeats_work(service) and has_completed_work(service.spec, last)
-        if ended_by_itself(last) and not is_done and last.since > failing_since - PAUSE_MS:
+        if not ended_by_itself(last) or is_done or last.since <= began:
+            continue
+        if any(began - TRIAL_MS < at <= began for at in replica.failures):
+            continue  # it has a cause of its own
+        if 0 <= now - last.since < TRIAL_MS or likely_causes(state, service):
             return True
     return False
 

@@ -335,7 +335,26 @@ def test_no_other_is_ended_while_the_one_that_was_tried_has_no_task(
     others = range(2, replicas + 1)
     state = a_state(a_web(replicas), replace(last, desired=Desired.RUN), *map(was_ready, others))
     assert ended(state, *others) == []
-    assert ended(state, *others, now=Millis(LATER + 10 * TRIAL_MS)) == []
+    assert ended(state, *others, since=NOW, now=Millis(LATER + TRIAL_MS - 1)) == []
+
+
+def test_a_last_attempt_delays_for_five_minutes_or_while_a_likely_cause_lasts() -> None:
+    tasks = replace(a_crash(9, 1), desired=Desired.RUN), was_ready(2)
+    assert ended(a_state(a_web(2), *tasks), 2, now=Millis(LATER + TRIAL_MS)) == [2]
+    state = a_state(a_web(2, CHECK), a_service("db"), *tasks)
+    assert ended(state, 2, now=Millis(LATER + 10 * TRIAL_MS)) == []
+
+
+def test_an_attempt_by_a_clock_that_was_ahead_delays_no_replacement() -> None:
+    ahead = replace(a_crash(9, 1, Millis(LATER + 1)), desired=Desired.RUN)
+    assert ended(a_state(a_web(2), ahead, was_ready(2)), 2) == [2]
+
+
+@pytest.mark.parametrize(("ago_ms", "expected"), [(30_000, []), (90_000, [2]), (600_000, [])])
+def test_an_earlier_crash_loop_delays_no_replacement(ago_ms: int, expected: list[int]) -> None:
+    replica = a_replica(failures=(LATER - ago_ms, LATER), failed_on=("n1", "n1"))
+    last = replace(a_crash(9, 1), desired=Desired.RUN)
+    assert ended(a_state(a_web(2), replica, last, was_ready(2)), 2) == expected
 
 
 def test_a_replica_that_ended_long_before_or_has_done_its_work_delays_no_replacement() -> None:
