@@ -12,8 +12,9 @@ from controlplane.api.moving_databases import moves
 from controlplane.api.traffic import troubles_of_node
 from controlplane.api.unreached_nodes import unreached_nodes
 from controlplane.reconcilers.arrivals import Arrival
-from controlplane.reconcilers.drain import is_awaited, why_it_is_kept
+from controlplane.reconcilers.drain import held_up, is_awaited, why_it_is_kept
 from controlplane.reconcilers.replica_tasks import is_over, place_of
+from controlplane.reconcilers.replicas import kept_as_surplus
 from controlplane.scheduler.process_nodes import PROCESSES
 from controlplane.state import colocation, homes
 from controlplane.state.kept_databases import kept_replicas
@@ -230,14 +231,37 @@ def obstacles(look: Look, node: Node) -> Iterator[str]:
         yield f"no node takes {_names(movable)}"
     elif waits:
         yield f"no other node takes {_replicas(list(waits))}: {next(iter(waits.values()))}"
+    yield from _held_by_others(look, [task for task in movable if task.replica not in waits])
+
+
+def _held_by_others(look: Look, tasks: Sequence[Task]) -> Iterator[str]:
+    """The *tasks* that stay because another replica of their service does not serve."""
+    for key in dict.fromkeys(task.replica.owner for task in tasks):
+        held, surplus = held_up(look.survey, key), kept_as_surplus(look.survey, key)
+        if stay := [task for task in tasks if task.replica in held]:
+            down = held[stay[0].replica].name
+            yield f"{key.app}.{down} does not serve again, so Orb does not stop {_names(stay)}"
+        if stay := [task for task in tasks if task.replica in surplus]:
+            yield (
+                f"{key.app}.{surplus[stay[0].replica].name} has ended for good, so Orb keeps the "
+                f"surplus {_names(stay)}: {_restart(look, key)} starts it again"
+            )
+
+
+def _restart(look: Look, key: ServiceKey) -> str:
+    option = option_for(look.state, key.environment)
+    return f"`orbctl rollout restart{option} {key.app}.{key.service}`"
 
 
 def _failed_elsewhere(look: Look, node: Node) -> Iterator[str]:
     if failed := [one for one in _arrivals(look, node) if one.failure]:
         names = listed([f"{one.replica.app}.{one.replica.name}" for one in failed])
+        given_up = dict.fromkeys(one.replica.owner for one in failed if one.is_given_up)
+        then = f", if you then run {listed([_restart(look, key) for key in given_up])}"
         yield (
             f"{names} is down: it has stopped there, and cannot start on another node: "
             f"{failed[0].failure}. `orbctl uncordon {node.name}` lets it return"
+            f"{then if given_up else ''}"
         )
 
 

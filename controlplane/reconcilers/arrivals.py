@@ -28,6 +28,8 @@ class Arrival(NamedTuple):
     """Why it cannot start; empty while a further node may still succeed."""
     has_no_node: bool = False
     """Whether it has waited for a node for a while."""
+    is_given_up: bool = False
+    """Whether it has no attempts left."""
 
 
 def arrivals(survey: Survey) -> Iterator[Arrival]:
@@ -48,7 +50,8 @@ def arrivals(survey: Survey) -> Iterator[Arrival]:
         part = place if last.revision == place.revision else replace(place, stays_at=last.revision)
         is_given_up = has_ended_for_good(survey.state, part, survey.now)
         if failed and (is_given_up or _has_tried(last, failed, enough)):
-            yield Arrival(key, node.name, failed[-1].message or "it has failed")
+            why = failed[-1].message or "it has failed"
+            yield Arrival(key, node.name, why, is_given_up=is_given_up)
         elif not is_given_up:
             yield Arrival(key, node.name, "", has_no_node)
 

@@ -39,7 +39,7 @@ from controlplane.state.last_tasks import (
 )
 from controlplane.state.records import Cause
 from controlplane.state.tables import ENDED_TASKS_PER_REPLICA_MAX, Service, Task
-from orb.ids import Millis, ReplicaKey
+from orb.ids import Millis, ReplicaKey, ServiceKey
 from orb.lifecycle import Availability, TaskState
 
 MOVES_DIVISOR: Final = 4
@@ -254,20 +254,18 @@ def why_it_is_kept(survey: Survey, task: Task) -> str:
         return ""
     for place in survey.parts(whole):
         if task in place.wanted and _must_stop_first(survey, place):
-            if _follows_later(survey, place):
-                return ""
-            return why_no_node_takes(survey, place) or _why_none_stops(survey, place)
+            return "" if _follows_later(survey, place) else why_no_node_takes(survey, place)
     return ""
 
 
-def _why_none_stops(survey: Survey, place: Place) -> str:
-    """The replica that takes too long to serve again, if *place* has to wait for it."""
-    kept = survey.kept.get(place.service.key, ())
-    parts = (part for one in kept for part in lasting_parts(survey, one))
+def held_up(survey: Survey, key: ServiceKey) -> dict[ReplicaKey, ReplicaKey]:
+    """The replicas that do not stop for a move, each with one that takes too long to serve."""
+    parts = [part for one in survey.kept.get(key, ()) for part in lasting_parts(survey, one)]
     late = [one for one in parts if _is_down_after_move(survey, one) and _is_late(survey, one)]
-    if len(late) < _moves_max(place.service) or not _has_served(place):
-        return ""
-    return f"{late[0].replica.key.name} does not serve again, so no further replica stops"
+    if not late or len(late) < _moves_max(late[0].service):
+        return {}
+    serving = (one for one in parts if _has_served(one) and not _follows_later(survey, one))
+    return {one.replica.key: late[0].replica.key for one in serving}
 
 
 def _is_late(survey: Survey, place: Place) -> bool:
@@ -275,7 +273,7 @@ def _is_late(survey: Survey, place: Place) -> bool:
     if not place.wanted and is_over(place, survey.now):
         return True
     since = (_last_that_worked(survey, place) or place.ended[0]).since
-    is_starting = any(task.state is not TaskState.RUNNING for task in place.wanted)
+    is_starting = any(task.node and task.state is not TaskState.RUNNING for task in place.wanted)
     return survey.now - since > GETS_READY_MS and not (is_starting or place.stopping)
 
 

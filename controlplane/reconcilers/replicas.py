@@ -205,11 +205,8 @@ def _is_needed(survey: Survey, service: Service) -> bool:
     if spec.is_global or spec.is_job or service.is_stateful or not spec.replicas:
         return False
     keys = [ReplicaKey(*service.key, number) for number in range(1, spec.replicas + 1)]
-    places = (place_of(survey.state, service, key) for key in keys)
     serves_by_load = spec.autoscale is not None and bool(spec.task.ports or spec.ingress)
-    if not serves_by_load and any(
-        place is not None and not place.wanted and is_over(place, survey.now) for place in places
-    ):
+    if not serves_by_load and _ended_for_good(survey, service):
         return False  # one has completed or failed for good, so do not wait for the others
     wanted = [task for key in keys for task in survey.state.tasks_in(key) if task.wanted]
     return not any(
@@ -217,6 +214,24 @@ def _is_needed(survey: Survey, service: Service) -> bool:
         or (task.state is TaskState.NEW and survey.now - task.since > FINDS_ROOM_MS)
         for task in wanted
     )
+
+
+def _ended_for_good(survey: Survey, service: Service) -> ReplicaKey | None:
+    """The first of the remaining replicas that gets no further task."""
+    keys = (ReplicaKey(*service.key, number) for number in range(1, service.spec.replicas + 1))
+    places = filter(None, (place_of(survey.state, service, key) for key in keys))
+    over = (one for one in places if not one.wanted and is_over(one, survey.now))
+    return next((one.replica.key for one in over), None)
+
+
+def kept_as_surplus(survey: Survey, key: ServiceKey) -> dict[ReplicaKey, ReplicaKey]:
+    """The surplus replicas that serve on, each with a remaining one that has ended for good."""
+    places = survey.unsettled.get(key, ())
+    surplus = [one for one in places if one.wanted and not survey.keeps(one.service, one.replica)]
+    if not surplus or not _is_needed(survey, surplus[0].service):
+        return {}
+    ended = _ended_for_good(survey, surplus[0].service)
+    return {} if ended is None else {one.replica.key: ended for one in surplus}
 
 
 def _serves_needed(survey: Survey, task: Task) -> bool:

@@ -5,12 +5,13 @@ from dataclasses import replace
 import pytest
 
 from controlplane.state.choices import ChooseReplicas
-from controlplane.state.commands import RestartServices
+from controlplane.state.commands import RegisterNode, RestartServices
 from orb.autoscale import Autoscale
-from tests.factories import a_service_key, a_service_spec, a_task_spec
+from orb.lifecycle import Availability
+from tests.factories import a_service_key, a_service_spec, a_task_spec, some_facts
 from tests.reconcilers.rejoin_histories import SHOP
 from tests.reconcilers.settling import Toy
-from tests.reconcilers.test_failed_moves import PORTS, THREE_TIMES, crashes, exits
+from tests.reconcilers.test_failed_moves import PORTS, THREE_TIMES, crashes, exits, reasons
 
 
 def scaled_down(ends, ports=PORTS):
@@ -35,6 +36,18 @@ def test_a_surplus_server_stays_until_the_remaining_one_is_started_again(ends):
     toy.do(RestartServices(app=SHOP, services=("web",)))
     toy.run(60, 10_000)
     assert toy.living() == ["web/1@n1 r2 RUNNING"]
+
+
+def test_a_drain_says_why_the_surplus_server_stays():
+    toy = scaled_down(crashes)
+    toy.do(RegisterNode(facts=some_facts("n2")))
+    toy.set_availability("n1", Availability.DRAINING)
+    toy.run(60, 10_000)
+    why = "shop.web/1 has ended for good, so Orb keeps the surplus web/2"
+    assert reasons(toy) == [f"{why}: `orbctl rollout restart shop.web` starts it again"]
+    toy.do(RestartServices(app=SHOP, services=("web",)))
+    toy.run(60, 10_000)
+    assert (toy.living(), reasons(toy)) == (["web/1@n2 r2 RUNNING"], [])
 
 
 def test_surplus_work_stops():
