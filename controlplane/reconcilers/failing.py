@@ -68,7 +68,7 @@ def has_failed_with_newest(survey: Survey, release: Release, place: Place) -> bo
 
 def has_quit(survey: Survey, place: Place) -> bool:
     """Whether the new version of a server has ended with exit code 0, and is not started again."""
-    release = survey.release_of(place.service) if ends_unlike_before(place) else None
+    release = survey.release_of(place.service) if ends_unlike_before(survey.state, place) else None
     return release is not None and is_watched(survey.state, release, place.service)
 
 

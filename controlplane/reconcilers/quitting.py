@@ -1,16 +1,21 @@
 """Recognises a server whose new version ends with exit code 0, such as one that goes into the
 background. `restart: on-failure` does not start it again, but it has not completed any work."""
 
+from dataclasses import replace
+
 from controlplane.reconcilers.replica_tasks import Place
 from controlplane.reconcilers.sweep import PROVE_MS
 from controlplane.reconcilers.updated import watch_ms
+from controlplane.state.former_revisions import has_been_good
 from controlplane.state.last_tasks import ended_by_itself, has_succeeded, runs_once
+from controlplane.state.lost_work import is_awaited
+from controlplane.state.tables import Service, State, Task
 from orb.spec import RestartCondition
 
 
-def ends_unlike_before(place: Place) -> bool:
+def ends_unlike_before(state: State, place: Place) -> bool:
     """Whether the newest revision of a server has ended with 0 within its monitoring period, where
-    an older one has served without such an end."""
+    a good one has served without such an end. Not if others wait for it to complete."""
     service, last = place.service, place.last
     if service.spec.restart.condition is not RestartCondition.ON_FAILURE or runs_once(service.spec):
         return False
@@ -20,6 +25,13 @@ def ends_unlike_before(place: Place) -> bool:
     if not has_succeeded(last) or served_ms > max(watch_ms(service), PROVE_MS):
         return False
     tasks = (*place.wanted, *place.stopping, *place.ended)
-    old = [task for task in tasks if task.revision != service.revision]
+    old = [task for task in tasks if _is_of_good_version(state, service, task)]
     has_served = any(task.served_since and not ended_by_itself(task) for task in old)
-    return has_served and not any(map(has_succeeded, old))
+    return has_served and not any(map(has_succeeded, old)) and not is_awaited(state, service)
+
+
+def _is_of_good_version(state: State, service: Service, task: Task) -> bool:
+    """Whether the task has another revision, with which a release was done."""
+    if task.revision == service.revision:
+        return False
+    return has_been_good(state, service.key, replace(service.spec, task=state.spec_of(task)))

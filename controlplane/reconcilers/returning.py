@@ -59,7 +59,7 @@ def returns_to(
         return not place.wanted or not place.service.stops_first
     last = gone[-1] if gone else None
     is_paused = status is ReleaseStatus.PAUSED
-    may_return = is_paused and not place.wanted and _has_just_failed(place)
+    may_return = is_paused and not place.wanted and _has_just_failed(state, place)
     is_beside = _is_beside(state, place, revision, now)
     if last is not None and _was_not_replaced(state, last):
         crashes_again = ended_by_itself(last) and revision == left_by_rollback(state, place.service)
@@ -175,13 +175,13 @@ def _was_not_replaced(state: State, task: Task) -> bool:
     return state.rules >= PROVEN_FIRST_RULES and not task.successor
 
 
-def _has_just_failed(place: Place) -> bool:
+def _has_just_failed(state: State, place: Place) -> bool:
     """Whether the last task failed, or was stopped before it was ready; not if its node was
     lost."""
     last = place.ended[-1] if place.ended else None
     if last is None or last.since in place.replica.failures:
         return last is not None
-    if last is place.last and ends_unlike_before(place):
+    if last is place.last and ends_unlike_before(state, place):
         return True
     is_new = last.revision == place.service.revision or (
         last.never_ready and last.revision == place.service.opened

@@ -102,6 +102,32 @@ def test_work_may_end(old, new):
     assert shop.toy.release() == (2, ReleaseStatus.DONE, "")
 
 
+def test_work_that_others_wait_for_may_end_although_it_has_a_port():
+    api = server("api::1", "2", replace(MIGRATE, service="web"))
+    shop = Quitting().apply(web("1"), server("api::1", "1")).apply(web("quits"), api)
+    assert (shop.toy.release(), shop.serving()) == ((2, ReleaseStatus.DONE, ""), {"api": "2"})
+
+
+def test_new_work_may_end_after_a_version_that_ran_too_long():
+    api = server("api::1", "1")
+    shop = Quitting().apply(api)
+    shop.toy.apply_app(api, web("1"))
+    shop.toy.run(10, 2_000)
+    assert shop.apply(api, web("quits")).toy.release() == (3, ReleaseStatus.DONE, "")
+
+
+@pytest.mark.parametrize("order", UpdateOrder)
+@pytest.mark.parametrize(
+    ("action", "number"), [(FailureAction.ROLLBACK, 4), (FailureAction.PAUSE, 3)]
+)
+def test_the_next_version_that_ends_fails_too(order, action, number):
+    shop = Quitting()
+    for version in ("1", "quits", "quits too"):
+        shop.apply(replace(web(version, order=order, failure_action=action), replicas=1))
+    assert shop.toy.state.releases[SHOP][number].message.endswith(WHY)
+    assert shop.serving() == {"web": "1"}
+
+
 def test_an_undo_may_return_to_a_version_that_ends():
     shop = Quitting().apply(web("quits")).apply(web("1"))
     shop.toy.do(UndoRelease(app=SHOP))
