@@ -128,6 +128,20 @@ def test_the_next_version_that_ends_fails_too(order, action, number):
     assert shop.serving() == {"web": "1"}
 
 
+def test_work_that_has_completed_before_may_end_after_a_long_run():
+    shop = Quitting().apply(web("quits")).apply(web("1")).apply(web("quits too"))
+    assert shop.toy.release() == (3, ReleaseStatus.DONE, "")
+
+
+def test_an_undo_may_return_to_a_version_whose_end_is_no_longer_kept():
+    shop = Quitting().apply(web("quits"))
+    for version in "1234":
+        shop.apply(web(version))
+    shop.toy.do(UndoRelease(app=SHOP, to=1))
+    shop.toy.run(60, 5_000)
+    assert (shop.toy.release(), shop.toy.living()) == ((6, ReleaseStatus.DONE, ""), [])
+
+
 def test_an_undo_may_return_to_a_version_that_ends():
     shop = Quitting().apply(web("quits")).apply(web("1"))
     shop.toy.do(UndoRelease(app=SHOP))
