@@ -28,6 +28,7 @@ from controlplane.reconcilers.moving_databases import serves_alone
 from controlplane.reconcilers.moving_sidecars import stays_behind
 from controlplane.reconcilers.other_nodes import with_other_nodes
 from controlplane.reconcilers.replica_tasks import Place, has_completed, is_over
+from controlplane.reconcilers.replicas import serves_for_ended
 from controlplane.reconcilers.rollbacks import rollback_for
 from controlplane.reconcilers.silent_nodes import informed_at
 from controlplane.reconcilers.split_data import why_it_cannot_join
@@ -268,9 +269,10 @@ def is_settled(survey: Survey, place: Place) -> bool:
     """Whether the replica runs the newest revision and is ready, completed, or cannot run now."""
     service = place.service
     if not survey.keeps(service, place.replica):
-        return not place.wanted
+        return not place.wanted or serves_for_ended(survey, place)
     if not place.wanted:
-        is_done = is_over(place, survey.now) and not has_quit(survey, place)
+        is_at_fault = has_quit(survey, place) and survey.status_for(service) != ReleaseStatus.DONE
+        is_done = is_over(place, survey.now) and not is_at_fault
         return not survey.may_start(service, place.replica) or (
             is_done and place.last is not None and has_succeeded(place.last)
         )

@@ -224,6 +224,14 @@ def _ended_for_good(survey: Survey, service: Service) -> ReplicaKey | None:
     return next((one.replica.key for one in over), None)
 
 
+def serves_for_ended(survey: Survey, place: Place) -> bool:
+    """Whether a surplus replica stays with the newest revision, for one that has ended for good."""
+    service = place.service
+    if service.spec.autoscale is None or place.count(service.revision) < len(place.wanted):
+        return False
+    return _is_needed(survey, service) and _ended_for_good(survey, service) is not None
+
+
 def kept_as_surplus(survey: Survey, key: ServiceKey) -> dict[ReplicaKey, ReplicaKey]:
     """The surplus replicas that serve on, each with a remaining one that has ended for good."""
     places = survey.unsettled.get(key, ())

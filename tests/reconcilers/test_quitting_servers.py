@@ -6,6 +6,7 @@ import pytest
 
 from controlplane.api.look import Filter
 from controlplane.api.status import status as status_of
+from controlplane.reconcilers.health import Health, health_of
 from controlplane.state.commands import (
     ReportTasks,
     RestartServices,
@@ -17,7 +18,9 @@ from orb.lifecycle import ReleaseStatus, TaskState
 from orb.spec import FailureAction, Port, RestartCondition, RestartPolicy, UpdateOrder
 from orb.work import Report
 from tests.api.looks import a_look
+from tests.factories import a_service_key
 from tests.reconcilers.rejoin_histories import SHOP
+from tests.reconcilers.settling import failed
 from tests.reconcilers.test_rollback_with_dependencies import MIGRATE, Shop, server
 
 ON_FAILURE = RestartPolicy(condition=RestartCondition.ON_FAILURE)
@@ -147,6 +150,19 @@ def test_an_undo_may_return_to_a_version_that_ends():
     shop.toy.do(UndoRelease(app=SHOP))
     shop.toy.run(60, 5_000)
     assert (shop.toy.release(), shop.toy.living()) == ((3, ReleaseStatus.DONE, ""), [])
+
+
+def test_nobody_waits_for_a_successor_that_ends_after_the_release_is_done():
+    shop = Quitting().apply(web("1")).apply(web("2"))
+    toy, task = shop.toy, shop.toy.state.tasks[min(shop.ready())]
+    toy.behaviour = lambda one: (
+        None if one.ready else Report(task=one.id, state=TaskState.STOPPED, exit_code=0)
+    )
+    toy.do(ReportTasks(node=task.node, reports=(failed(task),)))
+    toy.run(60, 5_000)
+    survey = replace(a_look(toy.state), now=toy.now).survey
+    health = health_of(survey, toy.state.services[a_service_key()])
+    assert (health, len(shop.ready())) == ((Health.HEALTHY, ""), 1)
 
 
 def problems(shop):

@@ -7,7 +7,7 @@ import pytest
 from controlplane.state.choices import ChooseReplicas
 from controlplane.state.commands import RegisterNode, RestartServices
 from orb.autoscale import Autoscale
-from orb.lifecycle import Availability
+from orb.lifecycle import Availability, ReleaseStatus
 from tests.factories import a_service_key, a_service_spec, a_task_spec, some_facts
 from tests.reconcilers.rejoin_histories import SHOP
 from tests.reconcilers.settling import Toy
@@ -36,6 +36,14 @@ def test_a_surplus_server_stays_until_the_remaining_one_is_started_again(ends):
     toy.do(RestartServices(app=SHOP, services=("web",)))
     toy.run(60, 10_000)
     assert toy.living() == ["web/1@n1 r2 RUNNING"]
+
+
+def test_a_release_does_not_wait_for_a_surplus_server_beside_a_completed_one():
+    toy = scaled_down(exits)
+    spec = toy.state.services[a_service_key()].spec
+    toy.apply_app(replace(spec, autoscale=replace(spec.autoscale, most=3)))
+    toy.run(60, 10_000)
+    assert (toy.release(), toy.living()) == ((2, ReleaseStatus.DONE, ""), ["web/2@n1 r1 RUNNING"])
 
 
 def test_a_drain_says_why_the_surplus_server_stays():
