@@ -4,7 +4,10 @@ from dataclasses import replace
 
 import pytest
 
+from controlplane.reconcilers.allowed_failures import ends_release, failed_replicas
+from controlplane.reconcilers.survey import look
 from controlplane.state.commands import Steering, SteerRollout
+from controlplane.state.view import View
 from orb.lifecycle import ReleaseStatus
 from orb.spec import FailureAction, RestartCondition, RestartPolicy
 from tests.reconcilers.rejoin_histories import SHOP
@@ -64,3 +67,13 @@ def test_a_replica_that_is_tried_again_keeps_its_turn(restart):
 @pytest.mark.parametrize("restart", [NEVER, ALWAYS])
 def test_the_release_goes_on_after_failures_that_it_allows(restart, update, left):
     assert untouched(after_bad_release(restart, **update)) == left
+
+
+def test_failures_end_only_a_release_that_is_rolling():
+    shop = Shop().apply(replace(server("db:x:1", "crashes"), restart=NEVER))
+    toy = shop.toy
+    survey = look(View(state=toy.state, heard=toy.heard), toy.now)
+    (service,) = toy.state.services.values()
+    failed = failed_replicas(survey, survey.release_of(service), service)
+    assert (toy.release()[1], len(failed)) == (ReleaseStatus.FAILED, 1)
+    assert not ends_release(survey, service)

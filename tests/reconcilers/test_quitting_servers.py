@@ -199,3 +199,14 @@ def test_status_names_a_server_that_has_ended_later_and_how_to_start_it():
 )
 def test_status_does_not_name_completed_work(services):
     assert problems(Quitting().apply(*services)) == ()
+
+
+def test_status_does_not_name_a_server_whose_old_tasks_still_run():
+    update = {"failure_action": FailureAction.CONTINUE}
+    shop = Quitting().apply(web("1", **update)).apply(web("quits", **update))
+    assert (problems(shop), len(shop.ready())) == ((), 2)
+
+
+def test_status_does_not_name_a_service_without_a_policy_that_has_finished():
+    shop = Quitting().apply(replace(web("quits", RestartPolicy(), ports=()), may_finish=True))
+    assert (problems(shop), shop.toy.living()) == ((), [])

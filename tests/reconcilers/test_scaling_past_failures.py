@@ -4,8 +4,11 @@ from dataclasses import replace
 
 import pytest
 
+from controlplane.reconcilers.replicas import serves_for_ended
+from controlplane.reconcilers.survey import look
 from controlplane.state.choices import ChooseReplicas
 from controlplane.state.commands import RegisterNode, RestartServices
+from controlplane.state.view import View
 from orb.autoscale import Autoscale
 from orb.lifecycle import Availability, ReleaseStatus
 from tests.factories import a_service_key, a_service_spec, a_task_spec, some_facts
@@ -60,3 +63,31 @@ def test_a_drain_says_why_the_surplus_server_stays():
 
 def test_surplus_work_stops():
     assert scaled_down(exits, ports=()).living() == []
+
+
+def serves_for_the_first(toy):
+    survey = look(View(state=toy.state, heard=toy.heard), toy.now)
+    (second,) = (one for one in survey.unsettled[a_service_key()] if one.number == 2)
+    return serves_for_ended(survey, second)
+
+
+def test_a_surplus_server_of_an_older_revision_is_not_settled():
+    toy = scaled_down(exits)
+    assert serves_for_the_first(toy)
+    toy.behaviour = lambda task: exits(task) if task.replica.number == 1 else None
+    toy.do(RestartServices(app=SHOP, services=("web",)))
+    toy.settle()
+    assert (toy.living(), serves_for_the_first(toy)) == (["web/2@n1 r1 RUNNING"], False)
+
+
+def test_a_surplus_server_is_not_settled_while_the_remaining_one_may_still_start():
+    toy, task = Toy(nodes=1), a_task_spec(ports=PORTS)
+    spec = a_service_spec(replicas=1, task=task)
+    toy.apply_app(replace(spec, autoscale=Autoscale(least=1, most=2, requests=10)))
+    toy.run(60, 10_000)
+    toy.do(ChooseReplicas(service=a_service_key(), old=1, new=2, metric="requests"))
+    toy.behaviour = lambda task: crashes(task) if task.replica.number == 1 else None
+    toy.run(10)
+    toy.do(ChooseReplicas(service=a_service_key(), old=2, new=1, metric="requests"))
+    toy.settle()
+    assert (toy.living(), serves_for_the_first(toy)) == (["web/2@n1 r1 RUNNING"], False)
