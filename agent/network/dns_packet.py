@@ -43,6 +43,7 @@ class Kind(IntEnum):
     A = 1
     SOA = 6
     PTR = 12
+    MX = 15
     AAAA = 28
     SRV = 33
     ANY = 255

@@ -37,6 +37,8 @@ _TASKS: Final = "tasks."
 """The prefix that selects all containers of a service, ready or not."""
 _NUMBER: Final = re.compile(r"[0-9]{1,9}")
 _REVERSE: Final = ".in-addr.arpa"
+_WHERE: Final = frozenset({Kind.A, Kind.AAAA, Kind.MX, Kind.ANY})
+"""The record types that lead to a host. Without an MX record, mail goes to its address."""
 
 Here = Callable[[ServiceKey], Mapping[int, str]]
 """Returns the container addresses of a service on this machine, by replica number."""
@@ -120,7 +122,8 @@ class Names:
             return self._reverse(name.removesuffix(_REVERSE))
         if asker is None:
             return None
-        return self._said(self._relative(name, asker), question.kind, asker)
+        found = (each for each in self._relative(name, asker) if not _is_public(question, each[1]))
+        return self._said(found, question.kind, asker)
 
     def _absolute(self, name: str, asker: ServiceKey | None) -> Iterator[tuple[str, Route]]:
         """Find by the full name, `name.app.environment`."""
@@ -309,6 +312,16 @@ class Names:
             return None
         key = self._places.get(int(address) - int(self._network.network_address))
         return Answer(names=(full_name(key),)) if key else Answer(Code.NO_SUCH_NAME)
+
+
+def _is_public(question: Question, route: Route) -> bool:
+    """Whether the question is for the owner of a domain that the service has as an alias or host
+    name: TXT of `example.com`, or `_imaps._tcp.example.com`. The engine forwards these too."""
+    port = _PORT_LABEL.fullmatch(question.name)
+    if question.kind in _WHERE or (question.kind == Kind.SRV and port and port[1].isdigit()):
+        return False
+    name = port[3] if port else question.name
+    return "." in name and name in map(str.lower, route.names)
 
 
 def _is_direct(what: str) -> bool:
