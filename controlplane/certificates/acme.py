@@ -3,8 +3,7 @@
 import datetime as dt
 import hmac
 import json
-from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from email.utils import parsedate_to_datetime
 from typing import Final, NamedTuple, cast
 from urllib.parse import urlsplit
@@ -39,8 +38,6 @@ REFUSES_NAME: Final = frozenset({"malformed", "rejectedIdentifier", "unsupported
 """The ACME error types with which directories permanently reject a name."""
 
 NEEDS_BINDING: Final = "externalAccountRequired"
-REPLACES_NOTHING: Final = frozenset({"alreadyReplaced", "malformed", "unauthorized", "conflict"})
-"""The ACME error types that reject the `replaces` field; the order is repeated without it."""
 
 _PROBLEM: Final = "urn:ietf:params:acme:error:"
 
@@ -60,6 +57,11 @@ class AcmeTrouble(Exception):
         """How long the directory asks to wait before the next request, in milliseconds."""
         self.passes = passes
         """Whether the failure may be temporary: no answer, or a server error."""
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether the directory wants a pause, or has not answered itself."""
+        return self.kind == RATE_LIMITED or (self.passes and (self.after_ms > 0 or not self.kind))
 
 
 class Binding(NamedTuple):
@@ -150,8 +152,13 @@ class Acme:
         where = await self._resource("newOrder")
         body: dict[str, object] = {"identifiers": [{"type": "dns", "value": host}]}
         if replaces and "renewalInfo" in self._resources:
-            with suppress_kinds(REPLACES_NOTHING):
+            try:
                 return await self._post(where, {**body, "replaces": replaces})
+            except AcmeTrouble as trouble:
+                # Any error may be about that field: Pebble answers `serverInternal` for a
+                # certificate that it does not know.
+                if trouble.is_busy:
+                    raise
         return await self._post(where, body)
 
     async def certificate(
@@ -360,16 +367,6 @@ class Acme:
 
 def _encoded(content: Json) -> str:
     return pem.base64url(json.dumps(content).encode())
-
-
-@contextmanager
-def suppress_kinds(kinds: Collection[str]) -> Iterator[None]:
-    """Ignore AcmeTrouble of these kinds."""
-    try:
-        yield
-    except AcmeTrouble as trouble:
-        if trouble.kind not in kinds:
-            raise
 
 
 def _moment(found: Json, name: str) -> Millis:

@@ -1,7 +1,9 @@
 """The conversation with a directory that is strict, and with one that is bad."""
 
 import asyncio
+import json
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import replace
 
 import pytest
@@ -255,6 +257,48 @@ def test_an_order_is_made_anew_where_another_has_replaced_the_certificate() -> N
 
     run(twice())
     assert (directory.replaced, len(directory.issued)) == (["a.b"], 2)
+
+
+def problem(status: int, kind: str, **headers: str) -> WebAnswer:
+    body = json.dumps({"type": f"urn:ietf:params:acme:error:{kind}"}).encode()
+    return WebAnswer(status=status, headers=headers, body=body)
+
+
+@pytest.mark.parametrize(
+    ("refusal", "issued"),
+    [
+        (problem(500, "serverInternal"), [HOST]),
+        (problem(400, "rejectedIdentifier"), [HOST]),
+        (problem(409, "alreadyReplaced", **{"retry-after": "5"}), [HOST]),
+        (WebAnswer(status=409), [HOST]),
+        (problem(429, "rateLimited"), []),
+        (problem(503, "serverInternal", **{"retry-after": "600"}), []),
+        (WebAnswer(status=502), []),
+    ],
+)
+def test_a_refused_renewal_is_ordered_as_a_new_certificate_unless_the_directory_is_busy(
+    refusal: WebAnswer, issued: list[str]
+) -> None:
+    directory = well()
+    directory.window = (EPOCH_MS, EPOCH_MS)
+
+    class Forgetful:
+        async def ask(
+            self, method: str, url: str, headers: Mapping[str, str], body: bytes | None = None
+        ) -> WebAnswer:
+            answer = await directory.ask(method, url, headers, body)
+            is_renewal = bool(directory.replaced)
+            directory.replaced.clear()
+            return refusal if is_renewal else answer
+
+    async def work() -> None:
+        acme = Acme(outside(Forgetful()), directory.directory, KEY)
+        await acme.register()
+        with suppress(AcmeTrouble):
+            await acme.certificate(HOST, HOST_KEY, nothing, "a.b")
+
+    run(work())
+    assert directory.issued == issued
 
 
 def test_a_balancer_that_answers_for_the_directory_for_moments_costs_no_certificate() -> None:
