@@ -39,6 +39,8 @@ _NUMBER: Final = re.compile(r"[0-9]{1,9}")
 _REVERSE: Final = ".in-addr.arpa"
 _WHERE: Final = frozenset({Kind.A, Kind.AAAA, Kind.MX, Kind.ANY})
 """The record types that lead to a host. Without an MX record, mail goes to its address."""
+_PRIVATE: Final = (".internal", ".local", ".localhost", ".lan", ".test", ".home.arpa")
+"""The ends of names that are no domains of the internet."""
 
 Here = Callable[[ServiceKey], Mapping[int, str]]
 """Returns the container addresses of a service on this machine, by replica number."""
@@ -321,7 +323,7 @@ def _is_public(question: Question, route: Route) -> bool:
     if question.kind in _WHERE or (question.kind == Kind.SRV and port and port[1].isdigit()):
         return False
     name = port[3] if port else question.name
-    return "." in name and name in map(str.lower, route.names)
+    return "." in name and not name.endswith(_PRIVATE) and name in map(str.lower, route.names)
 
 
 def _is_direct(what: str) -> bool:

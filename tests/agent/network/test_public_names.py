@@ -9,7 +9,8 @@ from orb.ids import ServiceKey
 from tests.agent.network.builders import a_route, a_table
 
 NS, TXT, TLSA, CAA = 2, 16, 52, 257
-NAMES = Names(a_table(a_route("web", names=["www", "Example.com"])), NoCallers().here)
+PRIVATE = ["api.internal", "api.local"]
+NAMES = Names(a_table(a_route("web", names=["www", "Example.com", *PRIVATE])), NoCallers().here)
 ADDRESS = Answer(addresses=("10.210.0.2",))
 PORT = Answer(services=(Service(80, "web.shop.default.orb"),))
 
@@ -44,6 +45,8 @@ def test_the_name_leads_only_to_the_service(name: str, kind: int, said: Answer) 
     assert answer(name, kind) == said
 
 
-@pytest.mark.parametrize("name", ["web", "www", "web.shop", "example.com.shop.default.orb"])
+@pytest.mark.parametrize(
+    "name", ["web", "www", "web.shop", "example.com.shop.default.orb", *PRIVATE]
+)
 def test_other_names_of_the_service_stay_on_the_node(name: str) -> None:
     assert [answer(name, TXT), answer(f"_http._tcp.{name}", Kind.SRV)] == [Answer(), PORT]
