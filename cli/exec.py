@@ -72,6 +72,8 @@ def exec_(
     """Run a command in a replica: `exec web/1 -- ls /`, `exec -it web/1 -- sh`.
 
     The name of a service stands for its first ready replica. Exits with the code of the command.
+
+    Do not use -t for a dump or other data: a terminal changes the bytes.
     """
     from cli.terminal import has_input, is_redirected  # imports asyncio, which help does without
 
@@ -106,6 +108,12 @@ def exec_(
     code = scope.run(work)
     if not query.stdin and has_input(sys.stdin):
         note("warning: the command did not get the data on stdin\n  → pass -i to connect it")
+    if tty and not sys.stdout.isatty():
+        note(
+            "warning: -t changes the output: it turns each line feed into CR LF, and mixes in "
+            "stderr\n  → if this is a dump or other data, it is damaged: repeat the command "
+            "without -t"
+        )
     sys.exit(code)
 
 

@@ -106,7 +106,7 @@ async def _relay_input(changes: "asyncio.Queue[pb.ExecInput]") -> None:
 
 
 def _resized(changes: "asyncio.Queue[pb.ExecInput]") -> None:
-    rows, columns = terminal.size()
+    rows, columns = terminal.size(has_changed=True)
     with contextlib.suppress(asyncio.QueueFull):
         changes.put_nowait(pb.ExecInput(resize=pb.Resize(rows=rows, columns=columns)))
 

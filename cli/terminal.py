@@ -32,9 +32,16 @@ PASTE_SECONDS: Final = 0.2
 """Input that follows within this time belongs to the same paste."""
 
 
-def size() -> tuple[int, int]:
-    """Rows and columns of the terminal."""
-    columns, rows = shutil.get_terminal_size()
+def size(*, has_changed: bool = False) -> tuple[int, int]:
+    """Rows and columns of the terminal, also if stdout is a pipe. LINES and COLUMNS override them,
+    unless the size *has_changed* since the start."""
+    real: tuple[int, int] = (0, 0)
+    with contextlib.suppress(OSError, ValueError):  # stdin is no terminal
+        real = os.get_terminal_size(sys.stdin.fileno())
+    if not all(real):
+        columns, rows = shutil.get_terminal_size()
+    else:
+        columns, rows = real if has_changed else shutil.get_terminal_size(real)
     return min(rows, CELLS_MAX), min(columns, CELLS_MAX)
 
 

@@ -216,3 +216,73 @@ def test_a_closed_terminal_is_no_lost_connection(cluster: FakeCluster) -> None:
         1,
         b"error: the terminal was closed before the command ended",
     )
+
+
+CHANGED = (
+    "warning: -t changes the output: it turns each line feed into CR LF, and mixes in stderr\n"
+    "  → if this is a dump or other data, it is damaged: repeat the command without -t\n"
+)
+
+
+@pytest.mark.parametrize(("options", "said"), [("-t", CHANGED), ("-tT", ""), ("-T", "")])
+def test_output_that_a_terminal_has_changed_is_not_saved_without_a_warning(
+    orbctl: Orbctl, cluster: FakeCluster, options: str, said: str
+) -> None:
+    cluster.exec_replies = [pb.ExecOutput(stdout=b"dump"), pb.ExecOutput(exit_code=0)]
+    result = orbctl("exec", options, "web/1", "pg_dump")
+    assert (result.exit_code, result.stdout, result.stderr) == (0, "dump", said)
+
+
+@pytest.mark.usefixtures("orbctl")
+def test_output_for_a_terminal_needs_no_warning(cluster: FakeCluster) -> None:
+    cluster.exec_replies = [pb.ExecOutput(exit_code=0)]
+    outer, inner = os.openpty()
+    command = [*PATIENT_ORBCTL, "exec", "-t", "web/1", "top"]
+    with os.fdopen(outer), os.fdopen(inner):
+        done = subprocess.run(
+            command, stdin=subprocess.DEVNULL, stdout=inner, stderr=subprocess.PIPE, check=False
+        )
+    assert (done.returncode, done.stderr) == (0, b"")
+
+
+@pytest.mark.parametrize(
+    ("real", "variables", "expected"),
+    [
+        ((40, 132), {}, "(40, 132) (40, 132)"),
+        ((40, 132), {"LINES": "50", "COLUMNS": "100"}, "(50, 100) (40, 132)"),
+        ((40, 32767), {}, "(40, 10000) (40, 10000)"),
+        ((0, 0), {}, "(24, 80) (24, 80)"),
+    ],
+)
+def test_the_size_is_that_of_the_terminal_and_variables_count_only_until_it_changes(
+    real: tuple[int, int], variables: dict[str, str], expected: str
+) -> None:
+    program = "from cli.terminal import size; print(size(), size(has_changed=True), end='')"
+    others = {name: one for name, one in os.environ.items() if name not in {"LINES", "COLUMNS"}}
+    outer, inner = os.openpty()
+    with os.fdopen(outer), os.fdopen(inner):
+        termios.tcsetwinsize(inner, real)
+        command = [sys.executable, "-c", program]
+        found = subprocess.check_output(command, stdin=inner, env=others | variables, text=True)
+    assert found == expected
+
+
+@pytest.mark.usefixtures("orbctl")
+@pytest.mark.parametrize(("is_interrupt", "code"), [(True, 130), (False, 1)])
+def test_ctrl_c_at_a_question_is_an_interruption_and_ctrl_d_is_not(
+    *, is_interrupt: bool, code: int
+) -> None:
+    outer, inner = os.openpty()
+    command = [*PATIENT_ORBCTL, "secret", "rm", "pw"]
+    with (
+        os.fdopen(outer),
+        os.fdopen(inner),
+        subprocess.Popen(command, stdin=inner, stdout=inner, stderr=inner) as running,
+    ):
+        asked = b""
+        while not asked.endswith(b"[y/N]: "):
+            asked += os.read(outer, 1)
+        if is_interrupt:
+            running.send_signal(signal.SIGINT)
+        os.write(outer, b"\x04")  # also ends a read that began just after the signal
+    assert running.returncode == code
