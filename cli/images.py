@@ -29,6 +29,7 @@ from cli.missing_images import refuse_missing
 from cli.older_servers import check_supported
 from cli.queries import ImageAnswer, ImageQuestion
 from cli.screen import note
+from cli.signals import in_thread
 from orb.errors import InvalidInput, NotFound, Unavailable
 from orb.images import (
     digest_in,
@@ -138,12 +139,9 @@ def _remember(
 async def _build_cancellable(
     loaded: "Loaded", options: ImageOptions, at: str, made: _Made
 ) -> _Built:
-    """Like `_build_and_push`, but its thread stops when this is cancelled."""
-    given_up = Event()
-    try:
-        return await asyncio.to_thread(_build_and_push, loaded, options, at, given_up, made)
-    finally:
-        given_up.set()
+    """Like `_build_and_push`, but it stops when this is cancelled, or a signal ends the command: a
+    builder that runs on would take the name of the image from a later build."""
+    return await in_thread(lambda given_up: _build_and_push(loaded, options, at, given_up, made))
 
 
 def _build_and_push(

@@ -3,11 +3,15 @@
 import contextlib
 import signal
 import threading
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final, TypeVar
 
 if TYPE_CHECKING:
     import asyncio
     from collections.abc import Callable, Iterator
+
+T = TypeVar("T")
+STOP_S: Final = 5.0
+"""How long a signal waits for a thread to stop, in seconds."""
 
 
 @contextlib.contextmanager
@@ -55,3 +59,27 @@ def before_end(step: "Callable[[], None]") -> "Iterator[None]":
     finally:
         for number in taken:
             signal.signal(number, signal.SIG_DFL)
+
+
+async def in_thread(work: "Callable[[threading.Event], T]") -> T:
+    """Run *work* in a thread. Its event tells it to stop: when this is cancelled, and before a
+    signal ends the command."""
+    import asyncio
+
+    given_up, ended = threading.Event(), threading.Event()
+
+    def run() -> T:
+        try:
+            return work(given_up)
+        finally:
+            ended.set()
+
+    def stop() -> None:
+        given_up.set()
+        ended.wait(STOP_S)
+
+    try:
+        with before_end(stop):
+            return await asyncio.to_thread(run)
+    finally:
+        given_up.set()

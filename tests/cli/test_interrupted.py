@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.conftest import Orbctl
+from tests.cli.conftest import PATIENT_ORBCTL, Orbctl
 from tests.cli.fake_control import FakeCluster, a_node_view, a_service_view
 from tests.cli.fake_engine import FakeEngine, listening
 
@@ -92,3 +92,24 @@ def test_nothing_is_pushed_after_an_interrupted_build(
         result = orbctl("apply", "--build", "--push")
     assert (result.exit_code, calls.read_text()) == (130, "build\n")
     assert cluster.asked("Apply") == []
+
+
+@pytest.mark.usefixtures("orbctl")
+def test_sigterm_ends_the_builder_too(home: Path) -> None:
+    """It would finish later, and take the name of the image from a newer build."""
+    docker = home / "bin/docker"
+    docker.parent.mkdir()
+    docker.write_text('#!/bin/sh\ncase "$*" in *" build "*) echo $$; exec sleep 20;; esac\n')
+    docker.chmod(0o755)
+    (home / "project/compose.yaml").write_text("services: {web: {build: .}}\n")
+    with listening(FakeEngine()) as engine:
+        variables = {"PATH": f"{docker.parent}:{os.environ['PATH']}", "DOCKER_HOST": engine.host}
+        with subprocess.Popen(
+            [*PATIENT_ORBCTL, "apply", "--build"],
+            stderr=subprocess.PIPE,
+            env={**os.environ, **variables},
+        ) as running:
+            assert running.stderr is not None
+            builder = next(int(line) for line in running.stderr if line.strip().isdigit())
+            running.terminate()
+    assert (running.returncode, Path(f"/proc/{builder}").exists()) == (-signal.SIGTERM, False)
