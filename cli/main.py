@@ -145,7 +145,12 @@ class CommandGroup(click.Group):
     def invoke(self, ctx: click.Context) -> object:
         """Run the command."""
         with _shown_errors(), self._naming_alternatives(ctx.meta[_TYPED]):
-            return super().invoke(ctx)
+            try:
+                return super().invoke(ctx)
+            except click.Abort as error:  # a question raises it for both Ctrl-C and Ctrl-D
+                if isinstance(error.__context__, KeyboardInterrupt):
+                    raise Interrupted("") from None
+                raise
 
 
 @contextlib.contextmanager

@@ -240,13 +240,7 @@ def confirm(consequence: str, *, yes: bool) -> None:
     if not sys.stdin.isatty():
         raise Declined(consequence, remedy="not a terminal: pass -y to confirm")
     question = f"{_which_cluster()}{in_scope(consequence)} Continue?"
-    try:
-        agrees = click.confirm(question, default=False, err=True)
-    except click.Abort as error:  # for both Ctrl-C and Ctrl-D
-        if isinstance(error.__context__, KeyboardInterrupt):
-            raise KeyboardInterrupt from None
-        raise
-    if not agrees:
+    if not click.confirm(question, default=False, err=True):
         raise Declined("nothing was changed")
 
 
