@@ -13,14 +13,22 @@ from typing import Final
 
 from controlplane.state import colocation
 from controlplane.state.commands import SetAvailability
+from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Node, Replica, Service, State
 from orb.colocation import VOLUMES_FROM, joined_by
 from orb.ids import Millis, NodeName, ReplicaKey, ServiceKey, TaskId
 from orb.lifecycle import Availability, Desired
-from orb.spec import FailureAction, PublishMode, ServiceSpec, UpdateOrder
+from orb.spec import (
+    FailureAction,
+    PublishMode,
+    RestartCondition,
+    ServiceSpec,
+    UpdateConfig,
+    UpdateOrder,
+)
 from tests.simulation.agents import Agent
 from tests.simulation.checks import Violated
-from tests.simulation.features import WORKING, kind_of, may_end, unnamed_volumes
+from tests.simulation.features import ENDING, WORKING, kind_of, may_end, unnamed_volumes
 from tests.simulation.machines import Container
 from tests.simulation.world import World
 
@@ -70,11 +78,13 @@ class Outages:
         while waiting:
             key = waiting.pop()
             specs = self._specs.get(key, ())
+            if key not in self._proven:
+                return False  # it joins a container that has never worked
             if len(dict.fromkeys(tuple(spec.task.named_volumes) for spec in specs)) > 1:
                 return False  # services that exchange their volumes all stop first
             for spec in specs:
                 part = spec if key == service.key else _joined_part(spec, service)
-                if not _has_no_gap(part, list(state.nodes.values())):
+                if not _has_no_gap(part, state.nodes):
                     return False
                 for name in joined_by(spec.task.container):
                     other = ServiceKey(*key.owner, name)
@@ -113,25 +123,38 @@ def _joined_part(spec: ServiceSpec, service: Service) -> ServiceSpec:
     return replace(spec, replicas=min(spec.replicas, service.spec.replicas))
 
 
-def _has_no_gap(spec: ServiceSpec, nodes: list[Node]) -> bool:
+def _has_no_gap(spec: ServiceSpec, nodes: Mapping[NodeName, Node]) -> bool:
     """Whether the manifest permits others to serve while a replica is replaced."""
-    if may_end(spec) or kind_of(spec) == "late" or not spec.replicas:
-        return False  # it is unknown which version works at first
-    constraints = spec.task.placement.constraints
-    if spec.is_global or constraints:
-        active = [node for node in nodes if node.availability is Availability.ACTIVE]
-        if len(active) < len(nodes) or constraints:
-            return False
+    if spec.is_job or kind_of(spec) in {"late", *ENDING} or not spec.replicas:
+        return False  # it ends, or it is unknown which version works at first
+    placement = spec.task.placement
+    are_active = all(node.availability is Availability.ACTIVE for node in nodes.values())
+    if (placement.constraints or not are_active) and (spec.is_global or _may_be_work(spec)):
+        return False  # it stops when it must leave its node
     has_host_port = any(port.mode is PublishMode.HOST for port in spec.task.ports)
     is_alone = spec.update.order is UpdateOrder.STOP_FIRST or has_host_port
     has_data = spec.task.named_volumes or unnamed_volumes(spec.task.container)
     if not (is_alone or spec.is_global or has_data):
         return True
-    if has_data and spec.task.placement.max_replicas_per_node:
+    if has_data and placement.max_replicas_per_node:
         return False  # if all data is on one node, only so many run
-    update, count = spec.update, len(nodes) if spec.is_global else spec.replicas
-    stops_at_failures = update.failure_action is not FailureAction.CONTINUE
-    return 0 < update.parallelism < count and stops_at_failures and not update.max_failure_ratio
+    suitable = sum(Suitability(nodes).suits(placement, name) for name in nodes)
+    per_node = 1 if spec.is_global or has_host_port else placement.max_replicas_per_node
+    count = suitable if spec.is_global else spec.replicas
+    return _leaves_one(spec.update, min(count, per_node * suitable or count))
+
+
+def _may_be_work(spec: ServiceSpec) -> bool:
+    """Whether it may be one-time work, which a move must not run twice."""
+    is_server = spec.task.ports or spec.ingress
+    return spec.restart.condition is RestartCondition.NONE or (may_end(spec) and not is_server)
+
+
+def _leaves_one(update: UpdateConfig, count: int) -> bool:
+    """Whether an update that stops its *count* replicas first leaves one, also if it fails."""
+    if not update.parallelism or update.failure_action is FailureAction.CONTINUE:
+        return False
+    return update.parallelism + int(update.max_failure_ratio * count) < count
 
 
 def examine(world: World) -> None:
