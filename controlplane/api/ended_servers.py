@@ -1,9 +1,11 @@
-"""Finds servers that have ended with exit code 0 and are not started again.
+"""Finds servers that have ended and are not started again.
 
-Their replicas count as completed and so as ready: the numbers of the service show nothing wrong.
+After exit code 0 their replicas count as completed and so as ready, and a surplus replica counts
+for one that has failed: the numbers of the service show nothing wrong.
 """
 
 from controlplane.api.look import Look, option_for
+from controlplane.reconcilers.replicas import kept_as_surplus
 from controlplane.state.last_tasks import runs_once
 from controlplane.state.lost_work import is_awaited
 from orb.cluster import ServiceView
@@ -21,9 +23,24 @@ def why_ended(look: Look, key: ServiceKey, view: ServiceView) -> str:
     is_restarted = service.spec.restart.condition is not RestartCondition.ON_FAILURE
     if is_restarted or is_awaited(look.state, service):
         return ""
-    restart = f"orbctl rollout restart {key.app}.{key.service}"
     return (
         f"{ended} of {view.desired} ended with exit code 0, after which `restart: on-failure` "
-        f"starts no other task; `{restart}{option_for(look.state, key.environment)}` does. Give "
+        f"starts no other task; {_restart(look, key)} does. Give "
         'it `restart: always` if it must keep running, or `restart: "no"` if it runs once'
     )
+
+
+def why_surplus_stays(look: Look, key: ServiceKey) -> str:
+    """Why a server has more replicas than it was scaled to; empty if it has not."""
+    kept = kept_as_surplus(look.survey, key)
+    if not kept:
+        return ""
+    return (
+        f"{min(kept.values()).name} has ended for good, so Orb keeps {len(kept)} surplus "
+        f"replica{'s' if len(kept) > 1 else ''}: {_restart(look, key)} starts it again"
+    )
+
+
+def _restart(look: Look, key: ServiceKey) -> str:
+    option = option_for(look.state, key.environment)
+    return f"`orbctl rollout restart {key.app}.{key.service}{option}`"

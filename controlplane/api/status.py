@@ -16,7 +16,7 @@ from controlplane.api import (
     unconnected_networks,
 )
 from controlplane.api.closed_databases import kept_on
-from controlplane.api.ended_servers import why_ended
+from controlplane.api.ended_servers import why_ended, why_surplus_stays
 from controlplane.api.look import Filter, Look, amounts, reported
 from controlplane.api.majorities import majority_problems
 from controlplane.api.misplaced_replicas import why_misplaced
@@ -246,7 +246,8 @@ def _of_service(look: Look, survey: Survey, view: ServiceView) -> Iterator[str]:
     elif again := _fails_repeatedly(look, view):
         yield f"{_name(view)}: {again}"
     others = (why_misplaced(look, key), why_unmoved(look, key), why_nowhere(look, key, view))
-    yield from (f"{_name(view)}: {why}" for why in (*others, why_ended(look, key, view)) if why)
+    ended = why_surplus_stays(look, key) or why_ended(look, key, view)
+    yield from (f"{_name(view)}: {why}" for why in (*others, ended) if why)
 
 
 def _of_majorities(look: Look, views: tuple[ServiceView, ...]) -> Iterator[str]:

@@ -205,8 +205,8 @@ def _is_needed(survey: Survey, service: Service) -> bool:
     if spec.is_global or spec.is_job or service.is_stateful or not spec.replicas:
         return False
     keys = [ReplicaKey(*service.key, number) for number in range(1, spec.replicas + 1)]
-    serves_by_load = spec.autoscale is not None and bool(spec.task.ports or spec.ingress)
-    if not serves_by_load and _ended_for_good(survey, service):
+    is_server = bool(spec.task.ports or spec.ingress)
+    if not is_server and _ended_for_good(survey, service):
         return False  # one has completed or failed for good, so do not wait for the others
     wanted = [task for key in keys for task in survey.state.tasks_in(key) if task.wanted]
     return not any(
@@ -227,7 +227,7 @@ def _ended_for_good(survey: Survey, service: Service) -> ReplicaKey | None:
 def serves_for_ended(survey: Survey, place: Place) -> bool:
     """Whether a surplus replica stays with the newest revision, for one that has ended for good."""
     service = place.service
-    if service.spec.autoscale is None or place.count(service.revision) < len(place.wanted):
+    if place.count(service.revision) < len(place.wanted):
         return False
     return _is_needed(survey, service) and _ended_for_good(survey, service) is not None
 

@@ -1,20 +1,23 @@
-"""Autoscaling does not stop the last replicas that serve for one that has ended for good."""
+"""Scaling does not stop the last replicas that serve for one that has ended for good."""
 
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
 from controlplane.reconcilers.replicas import serves_for_ended
 from controlplane.reconcilers.survey import look
 from controlplane.state.choices import ChooseReplicas
-from controlplane.state.commands import RegisterNode, RestartServices
+from controlplane.state.commands import RegisterNode, RestartServices, ScaleService
 from controlplane.state.view import View
 from orb.autoscale import Autoscale
 from orb.lifecycle import Availability, ReleaseStatus
+from orb.spec import FailureAction, UpdateConfig
 from tests.factories import a_service_key, a_service_spec, a_task_spec, some_facts
 from tests.reconcilers.rejoin_histories import SHOP
 from tests.reconcilers.settling import Toy
-from tests.reconcilers.test_failed_moves import PORTS, THREE_TIMES, crashes, exits, reasons
+from tests.reconcilers.test_failed_moves import NEVER, PORTS, THREE_TIMES, crashes, exits, reasons
+from tests.reconcilers.test_quitting_servers import problems
 
 
 def scaled_down(ends, ports=PORTS):
@@ -91,3 +94,39 @@ def test_a_surplus_server_is_not_settled_while_the_remaining_one_may_still_start
     toy.do(ChooseReplicas(service=a_service_key(), old=2, new=1, metric="requests"))
     toy.settle()
     assert (toy.living(), serves_for_the_first(toy)) == (["web/2@n1 r1 RUNNING"], False)
+
+
+def scaled_by_hand(ends, restart=THREE_TIMES):
+    toy, update = Toy(nodes=1), UpdateConfig(failure_action=FailureAction.PAUSE)
+    task = a_task_spec(ports=PORTS)
+    toy.apply_app(a_service_spec(replicas=2, restart=restart, update=update, task=task))
+    toy.run(60, 10_000)
+    toy.behaviour = lambda task: ends(task) if task.replica.number == 1 else None
+    toy.run(60, 10_000)
+    toy.do(ScaleService(service=a_service_key(), replicas=1))
+    toy.run(60, 10_000)
+    return toy
+
+
+@pytest.mark.parametrize("restart", [THREE_TIMES, NEVER])
+@pytest.mark.parametrize(
+    ("ends", "status"), [(crashes, ReleaseStatus.PAUSED), (exits, ReleaseStatus.DONE)]
+)
+def test_a_scale_by_hand_keeps_the_last_server_too(ends, status, restart):
+    toy = scaled_by_hand(ends, restart)
+    assert (toy.release()[:2], toy.living()) == ((2, status), ["web/2@n1 r1 RUNNING"])
+    toy.do(ScaleService(service=a_service_key(), replicas=0))
+    toy.settle()
+    assert toy.living() == []
+
+
+@pytest.mark.parametrize("scaled", [scaled_down, scaled_by_hand])
+def test_status_names_the_surplus_server_and_how_to_replace_it(scaled):
+    toy = scaled(exits)
+    why = "web/1 has ended for good, so Orb keeps 1 surplus replica"
+    how = "`orbctl rollout restart shop.web` starts it again"
+    assert problems(SimpleNamespace(toy=toy)) == (f"shop.web: {why}: {how}",)
+    toy.behaviour = lambda _: None
+    toy.do(RestartServices(app=SHOP, services=("web",)))
+    toy.run(60, 10_000)
+    assert (problems(SimpleNamespace(toy=toy)), len(toy.living())) == ((), 1)
