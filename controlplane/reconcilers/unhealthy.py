@@ -15,6 +15,7 @@ from controlplane.state.former_revisions import earlier_spec, last_done
 from controlplane.state.last_tasks import (
     attempts,
     ended_by_itself,
+    gets_no_next_task,
     has_completed_work,
     has_succeeded,
 )
@@ -77,8 +78,9 @@ def to_end(
         is_due = not likely_causes(state, service) or now - since >= TRIAL_MS
     else:
         is_due = not is_replacing and not _has_replaced_recently(state, service, old, now)
-    if is_due and not _has_lost_a_replica(state, service, since, now):
-        yield proven[0]
+    began = min(since, proven[0].unready_since or since)  # a new leader hears of it only later
+    if is_due and not _has_lost_a_replica(state, service, began, now):
+        yield from () if _would_waste_attempts(state, service) else proven[:1]
 
 
 def is_unproven(state: State, service: Service, task: Task) -> bool:
@@ -102,6 +104,16 @@ def _would_be_replaced(state: State, service: Service, task: Task) -> bool:
     if is_old or not allowed or spec.restart.window_ms:
         return True
     return len(attempts(state.replicas[task.replica], state.tasks_in(task.replica))) < allowed
+
+
+def _would_waste_attempts(state: State, service: Service) -> bool:
+    """Whether its attempts never return, and a service that it requires is down. Other likely
+    causes may themselves wait for this service."""
+    policy, app = service.spec.restart, service.key.owner
+    if not policy.attempts_max or policy.window_ms:
+        return False
+    required = (ServiceKey(*app, one.service) for one in service.spec.depends_on if one.required)
+    return any(_has_no_healthy(state, key) for key in required)
 
 
 def _prepares_data(state: State, service: Service, task: Task, failing_ms: Millis) -> bool:
@@ -261,9 +273,9 @@ def _is_recent_replacement(task: Task, now: Millis) -> bool:
 
 
 def _has_lost_a_replica(state: State, service: Service, failing_since: Millis, now: Millis) -> bool:
-    """Whether a replica is between two attempts, or has lately had its last one, and only fails
-    since this failure or just before. The successor of another might fail too. An older attempt
-    counts only while a likely cause lasts: nothing else would ever end the wait."""
+    """Whether a replica is between two attempts, or has had its last one, and only fails since this
+    failure or just before. The successor of another might fail too. If further attempts follow, an
+    older one counts only while a likely cause lasts."""
     began = failing_since - PAUSE_MS
     for replica in state.replicas_in(service.key):
         tasks = state.tasks_in(replica.key)
@@ -275,7 +287,12 @@ def _has_lost_a_replica(state: State, service: Service, failing_since: Millis, n
             continue
         if any(began - TRIAL_MS < at <= began for at in replica.failures):
             continue  # it has a cause of its own
-        if 0 <= now - last.since < TRIAL_MS or likely_causes(state, service):
+        is_recent = 0 <= now - last.since < TRIAL_MS
+        if (
+            is_recent
+            or gets_no_next_task(state, service, replica.key)
+            or likely_causes(state, service)
+        ):
             return True
     return False
 
