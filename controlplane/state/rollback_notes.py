@@ -5,11 +5,13 @@ from typing import Final
 
 from controlplane.state import counts, diffs
 from controlplane.state.former_revisions import data_of, is_off
+from controlplane.state.last_tasks import has_completed_work
 from controlplane.state.removed_work import NAMES_MAX, would_repeat
 from controlplane.state.restored import at_risk, good_before
-from controlplane.state.tables import Release, State
+from controlplane.state.tables import Release, State, Task
 from controlplane.state.upgraded_databases import upgraded_in
 from orb.data_folders import exchanged_storage
+from orb.ids import AppKey, ServiceKey
 from orb.lifecycle import ReleaseStatus
 from orb.spec import AppSpec
 
@@ -94,11 +96,53 @@ def is_safe_to_start(state: State, then: Release, name: str) -> bool:
 
 
 def warnings_of_scale(state: State, before: Release, scaled: AppSpec) -> Iterator[str]:
-    """A warning if a service stops while one that may be its successor can still be rolled back.
-    Only a person knows whether it is one. If both are scaled at once, they return together."""
-    if before.status is ReleaseStatus.DONE or state.rules < NOTES_RULES:
+    """A warning if a service stops while one that may be its successor does not serve, or can still
+    be rolled back. Only a person knows whether it is one. If both are scaled at once, they return
+    together."""
+    if state.rules >= NOTES_RULES:
+        early = [*_of_unfinished_release(state, before, scaled)]
+        yield from early or _of_failed_successors(state, before, scaled)
+
+
+def _of_failed_successors(state: State, before: Release, scaled: AppSpec) -> Iterator[str]:
+    """A warning if a service stops while another one is down, or was just rolled back."""
+    gains = counts.changes(before.spec, scaled)
+    stopped = [
+        name for name in stopped_since(before.spec, scaled) if _serves(state, before.app, name)
+    ]
+    if not stopped or any(gain > 0 for gain in gains.values()):
         return
-    if (good := good_before(state, before)) is None:
+    failed = state.releases[before.app].get(before.number - 1) if before.automatic else None
+    gone = sorted(_servers(failed.spec) - _servers(before.spec)) if failed else []
+    needed = {one.service for name in stopped for one in diffs.by_name(scaled)[name].depends_on}
+    down = sorted(name for name in _servers(scaled) - needed if _is_down(state, before.app, name))
+    if gone or down:
+        why = (
+            f"the release of {_listed(gone)} was rolled back"
+            if gone
+            else f"{_listed(down)} has no ready replica"
+        )
+        yield f"warning: {why}, so it cannot take over from {_listed(stopped)}"
+
+
+def _serves(state: State, app: AppKey, name: str) -> bool:
+    return any(task.wanted and task.ready for task in _tasks(state, ServiceKey(*app, name)))
+
+
+def _is_down(state: State, app: AppKey, name: str) -> bool:
+    """Whether the service should have replicas, and none is ready or has completed."""
+    service = state.services.get(ServiceKey(*app, name))
+    if service is None or is_off(service.spec) or _serves(state, app, name):
+        return False
+    return not any(has_completed_work(service.spec, task) for task in _tasks(state, service.key))
+
+
+def _tasks(state: State, key: ServiceKey) -> Iterator[Task]:
+    return (task for one in state.replicas_in(key) for task in state.tasks_in(one.key))
+
+
+def _of_unfinished_release(state: State, before: Release, scaled: AppSpec) -> Iterator[str]:
+    if before.status is ReleaseStatus.DONE or (good := good_before(state, before)) is None:
         return
     ran, gains = _servers(good.spec), counts.changes(before.spec, scaled)
     stopped = [name for name in stopped_since(before.spec, scaled) if name in ran]

@@ -15,7 +15,7 @@ from tests.api.looks import a_look
 from tests.factories import a_service_spec
 from tests.reconcilers.rejoin_histories import SHOP
 from tests.reconcilers.test_joiners import a_cluster
-from tests.reconcilers.test_rollback_with_dependencies import Shop, server
+from tests.reconcilers.test_rollback_with_dependencies import Shop, job, server
 
 STAYS = (
     "; the new version of db may have changed its data, so it stays even if it is down, unless a "
@@ -132,3 +132,34 @@ def test_a_failure_names_the_node_whose_drain_helps(node, state, why):
     cluster.apply_app(new)
     cluster.run(100, 5_000)
     assert cluster.release() == (4, ReleaseStatus.DONE, "")
+
+
+def takes_over(why):
+    return [f"warning: {why}, so it cannot take over from blue"]
+
+
+def test_a_scale_warns_if_the_successor_has_been_rolled_back():
+    blue = server("blue::2", "1")
+    shop = Shop().apply(blue).apply(blue, server("green::2", "crashes"))
+    assert scale_blue(shop, 0) == takes_over("the release of green was rolled back")
+
+
+@pytest.mark.parametrize(
+    ("needs", "count", "warnings"),
+    [
+        ((), 0, takes_over("green has no ready replica")),
+        ((), 1, []),
+        ((Dependency(service="green"),), 0, []),
+    ],
+)
+def test_a_scale_warns_if_the_successor_has_failed_after_its_release(needs, count, warnings):
+    shop = Shop().apply(server("blue::2", "1", *needs), server("green::2", "1"))
+    shop.play(["wait"]).broken = ("green", 1)
+    shop.toy.run(10, 5_000)
+    assert scale_blue(shop, count) == warnings
+
+
+def test_a_scale_does_not_warn_of_completed_work_or_services_that_are_off():
+    shop = Shop().apply(server("blue::2", "1"), job("seed::1", "1"), server("green::2", "1"))
+    shop.toy.do(ScaleService(service=ServiceKey(*SHOP, "green"), replicas=0))
+    assert scale_blue(shop.play(["wait"]), 0) == []
