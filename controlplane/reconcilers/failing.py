@@ -74,9 +74,7 @@ def has_quit(survey: Survey, place: Place) -> bool:
 
 def has_done_its_work(survey: Survey, place: Place) -> bool:
     """Whether the newest revision has completed here, and its exit code 0 was no failure."""
-    if place.last is None or not has_completed(place, survey.now):
-        return False
-    return not (has_failed(place, place.last) or has_quit(survey, place))
+    return has_completed(place, survey.now) and not has_quit(survey, place)
 
 
 def joins_failed(survey: Survey, release: Release, place: Place) -> bool:

@@ -6,7 +6,7 @@ from dataclasses import replace
 from controlplane.reconcilers.replica_tasks import Place
 from controlplane.reconcilers.sweep import PROVE_MS
 from controlplane.reconcilers.updated import watch_ms
-from controlplane.state.former_revisions import has_been_good
+from controlplane.state.former_revisions import has_been_good, last_done
 from controlplane.state.last_tasks import ended_by_itself, has_succeeded, runs_once
 from controlplane.state.lost_work import is_awaited
 from controlplane.state.tables import Service, State, Task
@@ -31,7 +31,10 @@ def ends_unlike_before(state: State, place: Place) -> bool:
 
 
 def _is_of_good_version(state: State, service: Service, task: Task) -> bool:
-    """Whether the task has another revision, with which a release was done."""
-    if task.revision == service.revision:
+    """Whether the task has another revision, with which a release was done. A restart since the
+    last such release has the same spec, but has proven nothing."""
+    app = state.apps[service.key.owner]
+    good = last_done(state, app.key, app.release + 1)
+    if task.revision == service.revision or good is None or task.revision > good.number:
         return False
     return has_been_good(state, service.key, replace(service.spec, task=state.spec_of(task)))

@@ -16,7 +16,6 @@ from controlplane.state.last_tasks import (
     by_end,
     ended_by_itself,
     has_completed_work,
-    has_succeeded,
     is_final,
     not_run_on,
     only_asked,
@@ -183,7 +182,7 @@ def has_completed(place: Place, now: Millis) -> bool:
         return False
     if not (came_since(service, last, now) or last.since >= service.since):
         return False
-    return has_succeeded(last) and is_over(place, now)
+    return has_completed_work(service.spec, last) and is_over(place, now)
 
 
 def came_since(service: Service, task: Task, now: Millis) -> bool:

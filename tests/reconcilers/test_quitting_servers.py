@@ -7,6 +7,7 @@ import pytest
 from controlplane.api.look import Filter
 from controlplane.api.status import status as status_of
 from controlplane.reconcilers.health import Health, health_of
+from controlplane.reconcilers.next_steps import what_next
 from controlplane.state.commands import (
     ReportTasks,
     RestartServices,
@@ -145,6 +146,18 @@ def test_an_undo_may_return_to_a_version_whose_end_is_no_longer_kept():
     assert (shop.toy.release(), shop.toy.living()) == ((6, ReleaseStatus.DONE, ""), [])
 
 
+def test_a_second_restart_fails_like_the_first():
+    shop = Quitting().apply(web("1"))
+    toy, before = shop.toy, shop.ready()
+    toy.behaviour = lambda one: (
+        None if one.id in before else Report(task=one.id, state=TaskState.STOPPED, exit_code=0)
+    )
+    for number in (2, 3):
+        toy.do(RestartServices(app=SHOP, services=("web",)))
+        toy.run(60, 5_000)
+        assert (toy.release()[:2], shop.ready()) == ((number, ReleaseStatus.FAILED), before)
+
+
 def test_an_undo_may_return_to_a_version_that_ends():
     shop = Quitting().apply(web("quits")).apply(web("1"))
     shop.toy.do(UndoRelease(app=SHOP))
@@ -163,6 +176,18 @@ def test_nobody_waits_for_a_successor_that_ends_after_the_release_is_done():
     survey = replace(a_look(toy.state), now=toy.now).survey
     health = health_of(survey, toy.state.services[a_service_key()])
     assert (health, len(shop.ready())) == ((Health.HEALTHY, ""), 1)
+
+
+def test_exit_code_0_on_the_last_attempt_completes_nothing():
+    shop = Quitting().apply(web("1", ONCE_MORE))
+    toy = shop.toy
+    toy.behaviour = lambda one: Report(task=one.id, state=TaskState.STOPPED, exit_code=0)
+    toy.run(60, 5_000)
+    survey = replace(a_look(toy.state), now=toy.now).survey
+    why = "its restart policy allows no further attempt"
+    health = health_of(survey, toy.state.services[a_service_key()])
+    assert health == (Health.FAILING, f"web/1 failed, and {why}: exit code 0")
+    assert what_next(survey, min(toy.state.replicas)) == why
 
 
 def problems(shop):
