@@ -126,3 +126,23 @@ def test_an_undo_of_one_service_leaves_others_their_restored_secret(*, is_shared
     toy.do(UndoRelease(app=shop, to=1, services=("web",)))
     toy.run(40, 2_000)
     assert (served(toy), toy.release()) == ([4, 5], (5, ReleaseStatus.DONE, ""))
+
+
+@pytest.mark.parametrize(
+    ("lives_ms", "status"), [(0, ReleaseStatus.FAILED), (12_000, ReleaseStatus.PAUSED)]
+)
+def test_the_former_secret_returns_if_all_its_tasks_were_replaced_before_the_first_crash(
+    lives_ms: int, status: ReleaseStatus
+) -> None:
+    def crashes(task: Task) -> Report | None:
+        is_due = task.revision == 2 and toy.now - task.created_at >= lives_ms
+        return failed(task) if is_due else None
+
+    toy = Toy(behaviour=crashes)
+    set_secret(toy, b"good")
+    spec = replace(with_secret(UpdateOrder.START_FIRST), replicas=2)
+    toy.do(ApplyApp(environment="default", spec=an_app_with_files(spec, external=("pass",))))
+    toy.run(60, 10_000)
+    set_secret(toy, b"bad")
+    toy.run(60, 2_000)
+    assert (served(toy), toy.release()[1]) == ([1, 1], status)
