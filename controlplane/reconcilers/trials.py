@@ -6,6 +6,7 @@ from typing import Final
 from controlplane.reconcilers.deadlines import NEW_LEADER_WAITS_MS, allowed_ms
 from controlplane.reconcilers.dependencies import unmet
 from controlplane.reconcilers.failing import FAILURES_OF_A_RELEASE_MAX, why_failed
+from controlplane.reconcilers.quitting import ends_unlike_before
 from controlplane.reconcilers.replica_tasks import Place, has_failed, is_over
 from controlplane.reconcilers.steps import size
 from controlplane.reconcilers.survey import Survey
@@ -47,8 +48,9 @@ def _has_served(survey: Survey, service: Service) -> bool:
     """Whether a task of the newest revision has passed the monitoring period, or has completed."""
     state, began = survey.state, survey.now - watch_ms(service)
     tasks = (task for one in state.replicas_in(service.key) for task in state.tasks_in(one.key))
+    has_quit = any(ends_unlike_before(state, one) for one in survey.kept.get(service.key, ()))
     return any(
-        has_completed_work(service.spec, task)
+        (has_completed_work(service.spec, task) and not has_quit)
         or (task.wanted and survey.is_proven(task) and (task.ready_since or 0) <= began)
         for task in tasks
         if task.revision == service.revision
@@ -98,6 +100,8 @@ def _of_replica(survey: Survey, release: Release, place: Place, met_at: Millis) 
     for task in (one for one in place.wanted if one.revision == service.revision):
         is_late = _is_late(survey, service, task, back_at)
         return f"{place.replica.key.name} was not ready within the deadline" if is_late else ""
+    if ends_unlike_before(survey.state, place):
+        return why_failed(release, place).why  # it is not started again, so waiting shows nothing
     last = place.last
     if last is None or last.revision != service.revision or not has_failed(place, last):
         return ""

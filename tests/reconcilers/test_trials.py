@@ -27,6 +27,7 @@ from tests.api.looks import a_look
 from tests.api.test_rollouts import ALL
 from tests.factories import a_grant, an_app_with_files, with_files
 from tests.reconcilers.settling import Toy, failed
+from tests.reconcilers.test_failed_moves import PORTS, THREE_TIMES, exits
 from tests.reconcilers.test_new_secrets import set_secret
 from tests.reconcilers.test_steps import SHOP, WEB, S, a_toy, web
 
@@ -93,6 +94,22 @@ def test_a_broken_version_is_rolled_back(*, order: UpdateOrder, is_drained: bool
     why = "its untried version has failed: web/1 failed 6 times, last on n1: exit code 1"
     said = list(under_way(a_look(toy.state), ALL))
     assert said == [f"shop: release 3: web rolled back to 1: {why}"]
+
+
+def test_a_server_that_ends_with_exit_code_0_is_rolled_back() -> None:
+    def server(image: str) -> ServiceSpec:
+        spec = agent(image)
+        return replace(spec, restart=THREE_TIMES, task=replace(spec.task, ports=PORTS))
+
+    toy = a_toy(server("app:v1"))
+    toy.silent[:] = toy.state.nodes
+    toy.run(5)
+    toy.apply_app(server("app:v2"))
+    toy.run(600, 60_000)
+    assert toy.release() == (2, S.DONE, "")
+    toy.behaviour = lambda task: exits(task) if task.revision == 2 else None
+    come_back(toy, 60)
+    assert (toy.release(), serving(toy)) == ((3, S.DONE, ""), GOOD)
 
 
 def test_a_version_that_never_becomes_ready_is_rolled_back() -> None:
