@@ -32,6 +32,13 @@ def why_ended(look: Look, key: ServiceKey, view: ServiceView) -> str:
 
 def why_surplus_stays(look: Look, key: ServiceKey) -> str:
     """Why a server has more replicas than it was scaled to; empty if it has not."""
+    service, numbers = look.state.services.get(key), look.state.replicas_of_service.get(key, ())
+    if (
+        service is None
+        or service.spec.is_global
+        or max(numbers, default=0) <= service.spec.replicas
+    ):
+        return ""  # the survey would read the tasks of all services
     kept = kept_as_surplus(look.survey, key)
     if not kept:
         return ""
