@@ -7,7 +7,7 @@ import pytest
 from controlplane.state.commands import ApplyApp, SetSecret, UndoRelease
 from controlplane.state.tables import Task
 from orb.contents import FileKind
-from orb.ids import AppKey
+from orb.ids import AppKey, Millis
 from orb.lifecycle import ReleaseStatus
 from orb.spec import FailureAction, ServiceSpec, UpdateConfig, UpdateOrder
 from orb.work import Report
@@ -129,20 +129,22 @@ def test_an_undo_of_one_service_leaves_others_their_restored_secret(*, is_shared
 
 
 @pytest.mark.parametrize(
-    ("lives_ms", "status"), [(0, ReleaseStatus.FAILED), (12_000, ReleaseStatus.PAUSED)]
+    ("delay_ms", "serving", "status"),
+    [(0, [1, 1], ReleaseStatus.PAUSED), (30_000, [1], ReleaseStatus.FAILED)],
 )
 def test_the_former_secret_returns_if_all_its_tasks_were_replaced_before_the_first_crash(
-    lives_ms: int, status: ReleaseStatus
+    delay_ms: Millis, serving: list[int], status: ReleaseStatus
 ) -> None:
     def crashes(task: Task) -> Report | None:
-        is_due = task.revision == 2 and toy.now - task.created_at >= lives_ms
+        is_due = task.revision == 2 and toy.now - task.created_at >= 12_000
         return failed(task) if is_due else None
 
     toy = Toy(behaviour=crashes)
     set_secret(toy, b"good")
     spec = replace(with_secret(UpdateOrder.START_FIRST), replicas=2)
+    spec = replace(spec, update=UpdateConfig(delay_ms=delay_ms))
     toy.do(ApplyApp(environment="default", spec=an_app_with_files(spec, external=("pass",))))
     toy.run(60, 10_000)
     set_secret(toy, b"bad")
     toy.run(60, 2_000)
-    assert (served(toy), toy.release()[1]) == ([1, 1], status)
+    assert ([one for one in served(toy) if one == 1], toy.release()[1]) == (serving, status)
