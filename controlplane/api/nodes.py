@@ -12,8 +12,8 @@ from controlplane.api.moving_databases import moves
 from controlplane.api.traffic import troubles_of_node
 from controlplane.api.unreached_nodes import unreached_nodes
 from controlplane.reconcilers.arrivals import Arrival
-from controlplane.reconcilers.drain import held_up, is_awaited, why_it_is_kept
-from controlplane.reconcilers.replica_tasks import is_over, place_of
+from controlplane.reconcilers.drain import held_up, is_awaited, why_it_is_kept, why_successor_fails
+from controlplane.reconcilers.replica_tasks import Place, is_over, place_of
 from controlplane.reconcilers.replicas import kept_as_surplus
 from controlplane.scheduler.process_nodes import PROCESSES
 from controlplane.state import colocation, homes
@@ -231,21 +231,33 @@ def obstacles(look: Look, node: Node) -> Iterator[str]:
         yield f"no node takes {_names(movable)}"
     elif waits:
         yield f"no other node takes {_replicas(list(waits))}: {next(iter(waits.values()))}"
-    yield from _held_by_others(look, [task for task in movable if task.replica not in waits])
+    yield from _held_by_tasks(look, [task for task in movable if task.replica not in waits])
 
 
-def _held_by_others(look: Look, tasks: Sequence[Task]) -> Iterator[str]:
-    """The *tasks* that stay because another replica of their service does not serve."""
+def _held_by_tasks(look: Look, tasks: Sequence[Task]) -> Iterator[str]:
+    """The *tasks* that stay because their successors or other replicas do not work."""
+    reasons = ((task.replica, why_successor_fails(look.survey, task)) for task in tasks)
+    if failing := {key: why for key, why in reasons if why}:
+        why = next(iter(failing.values()))
+        yield f"the new task of {_replicas([*failing])} does not work, so the old one stays: {why}"
     for key in dict.fromkeys(task.replica.owner for task in tasks):
         held, surplus = held_up(look.survey, key), kept_as_surplus(look.survey, key)
         if stay := [task for task in tasks if task.replica in held]:
-            down = held[stay[0].replica].name
-            yield f"{key.app}.{down} does not serve again, so Orb does not stop {_names(stay)}"
+            late = held[stay[0].replica]
+            name, how = late.replica.key.name, _how_it_is_late(look, late)
+            yield f"{key.app}.{name} {how}, so Orb does not stop {_names(stay)}"
         if stay := [task for task in tasks if task.replica in surplus]:
             yield (
                 f"{key.app}.{surplus[stay[0].replica].name} has ended for good, so Orb keeps the "
                 f"surplus {_names(stay)}: {_restart(look, key)} starts it again"
             )
+
+
+def _how_it_is_late(look: Look, place: Place) -> str:
+    if not (ready := [task for task in place.wanted if task.ready]):
+        return "does not serve again"
+    is_old = any(map(look.survey.is_leaving, ready))
+    return "has not moved yet" if is_old else "has not been ready for `monitor` since its move"
 
 
 def _restart(look: Look, key: ServiceKey) -> str:

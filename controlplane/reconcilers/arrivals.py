@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import NamedTuple
 
-from controlplane.reconcilers.drain import GETS_READY_MS, WAITS_IN_VAIN_MS
+from controlplane.reconcilers.drain_turns import GETS_READY_MS, WAITS_IN_VAIN_MS, is_server
 from controlplane.reconcilers.replica_tasks import Place, has_failed
 from controlplane.reconcilers.returning import has_ended_for_good
 from controlplane.reconcilers.survey import Survey
@@ -60,7 +60,8 @@ def drained_task(survey: Survey, place: Place) -> Task | None:
     """The last task that has run, if Orb has stopped it on a draining node and the replica waits
     for the same version again."""
     spec = place.service.spec
-    if spec.is_global or runs_once(spec) or any(map(_has_worked, place.stopping)):
+    is_work = runs_once(spec) and not is_server(spec)
+    if spec.is_global or is_work or any(map(_has_worked, place.stopping)):
         return None
     if any(_has_arrived(survey, task) for task in place.wanted):
         return None

@@ -10,6 +10,14 @@ from controlplane.reconcilers.avoided_nodes import nodes_to_avoid
 from controlplane.reconcilers.braked import cannot_stop
 from controlplane.reconcilers.dependencies import starts_no_tasks
 from controlplane.reconcilers.drain_plan import DrainPlan, Move
+from controlplane.reconcilers.drain_turns import (
+    GETS_READY_MS,
+    holds_nobody_up,
+    is_late,
+    is_long_ago,
+    must_stop_first,
+    turns,
+)
 from controlplane.reconcilers.fitting import (
     updates_in_place,
     why_it_fits_nowhere,
@@ -28,26 +36,17 @@ from controlplane.reconcilers.replica_tasks import (
 from controlplane.reconcilers.silent_nodes import informed_at
 from controlplane.reconcilers.surplus_tasks import lasting_parts
 from controlplane.reconcilers.survey import Survey
-from controlplane.reconcilers.sweep import PROVE_MS
 from controlplane.state import colocation
 from controlplane.state.commands import CreateTasks, StopTasks
 from controlplane.state.last_tasks import (
     ended_by_itself,
-    has_completed_work,
     runs_once,
     without_outlived,
 )
 from controlplane.state.records import Cause
-from controlplane.state.tables import ENDED_TASKS_PER_REPLICA_MAX, Service, Task
-from orb.ids import Millis, ReplicaKey, ServiceKey
+from controlplane.state.tables import Service, Task
+from orb.ids import ReplicaKey, ServiceKey
 from orb.lifecycle import Availability, TaskState
-
-MOVES_DIVISOR: Final = 4
-"""A quarter of a service's replicas, but at least one, may move at the same time."""
-GETS_READY_MS: Final = Millis(60_000)
-"""A replica that stops first waits this long for one that is not ready, unless its move is why."""
-WAITS_IN_VAIN_MS: Final = Millis(15_000)
-"""A new task that has waited for a node for this long no longer holds up other replicas."""
 
 
 def drain(survey: Survey) -> Iterator[CreateTasks | StopTasks]:
@@ -71,8 +70,8 @@ def is_awaited(survey: Survey, task: Task) -> bool:
     if not runs_once(service.spec) or not survey.is_leaving(task):
         return False
     until = node.jobs_until
-    is_late = until is not None and survey.now >= max(until, informed_at(survey))
-    return not (is_late and node.availability is Availability.DRAINING)
+    is_due = until is not None and survey.now >= max(until, informed_at(survey))
+    return not (is_due and node.availability is Availability.DRAINING)
 
 
 _AT_WORK: Final = frozenset({TaskState.STARTING, TaskState.RUNNING})
@@ -144,7 +143,7 @@ def _plan(survey: Survey) -> DrainPlan:
 def _joins_plan(survey: Survey, place: Place, plan: DrainPlan) -> bool:
     """Whether the replica may move beside the others. A sidecar is part of another move."""
     is_sidecar = bool(colocation.leaders_of(survey.state, place.wanted[-1]))
-    return is_sidecar or plan.add(Move(place, _must_stop_first(survey, place)))
+    return is_sidecar or plan.add(Move(place, must_stop_first(survey, place)))
 
 
 def _chosen(survey: Survey, plan: DrainPlan) -> Iterator[Place]:
@@ -155,11 +154,10 @@ def _chosen(survey: Survey, plan: DrainPlan) -> Iterator[Place]:
         places = [part for place in kept for part in lasting_parts(survey, place)]
         leaving = [p for p in places if any(survey.is_leaving(task) for task in p.wanted)]
         if leaving and not starts_no_tasks(survey, service):
-            down = [place for place in places if _is_down_after_move(survey, place)]
-            room = _room(survey, places, service, down)
-            if down and not room:
-                leaving = [place for place in leaving if not _has_served(place)]
-                room = _room(survey, places, service)
+            free = turns(survey, service, places)
+            if not free.serving:
+                leaving = [place for place in leaving if not free.spares(place)]
+            room = free.serving or free.others
             yield from islice(_to_move(survey, leaving, plan), room)
 
 
@@ -207,8 +205,8 @@ def _old_revision(survey: Survey, place: Place, last: Task) -> int:
 def _is_expected(survey: Survey, place: Place, last: Task) -> bool:
     """Whether the *last* placed task is about to get a successor."""
     if place.wanted:
-        return any(not (task.node or _holds_nobody_up(survey, task)) for task in place.wanted)
-    return not (last.ended and _is_long_ago(survey, last.since))
+        return any(not (task.node or holds_nobody_up(survey, task)) for task in place.wanted)
+    return not (last.ended and is_long_ago(survey, last.since))
 
 
 def _follows_soon(survey: Survey, place: Place, sidecar: Task) -> bool:
@@ -218,7 +216,7 @@ def _follows_soon(survey: Survey, place: Place, sidecar: Task) -> bool:
     joined = (task for key in leaders for task in _joinable(survey, key))
     arrived = (task for task in joined if task.node != sidecar.node)
     return any(
-        not (task.wanted and _holds_nobody_up(survey, task)) or _is_expected(survey, place, sidecar)
+        not (task.wanted and holds_nobody_up(survey, task)) or _is_expected(survey, place, sidecar)
         for task in arrived
         if not survey.is_leaving(task)
     )
@@ -228,7 +226,7 @@ def _joinable(survey: Survey, key: ReplicaKey) -> Sequence[Task]:
     """The wanted tasks of the replica that have a node. Between two tasks the last one, because the
     next one is expected there."""
     placed = [task for task in without_outlived(survey.state.tasks_in(key)) if task.node]
-    recent = [task for task in placed[-1:] if not (task.ended and _is_long_ago(survey, task.since))]
+    recent = [task for task in placed[-1:] if not (task.ended and is_long_ago(survey, task.since))]
     return [task for task in placed if task.wanted] or recent
 
 
@@ -253,38 +251,45 @@ def why_it_is_kept(survey: Survey, task: Task) -> str:
     if whole is None or not survey.keeps(whole.service, whole.replica) or is_bound(survey, task):
         return ""
     for place in survey.parts(whole):
-        if task in place.wanted and _must_stop_first(survey, place):
+        if task in place.wanted and must_stop_first(survey, place):
             return "" if _follows_later(survey, place) else why_no_node_takes(survey, place)
     return ""
 
 
-def held_up(survey: Survey, key: ServiceKey) -> dict[ReplicaKey, ReplicaKey]:
-    """The replicas that do not stop for a move, each with one that takes too long to serve."""
+def held_up(survey: Survey, key: ServiceKey) -> dict[ReplicaKey, Place]:
+    """The replicas that do not move, each with one that takes too long to work."""
     parts = [part for one in survey.kept.get(key, ()) for part in lasting_parts(survey, one)]
-    late = [one for one in parts if _is_down_after_move(survey, one) and _is_late(survey, one)]
-    if not late or len(late) < _moves_max(late[0].service):
+    if not parts:
         return {}
-    serving = (one for one in parts if _has_served(one) and not _follows_later(survey, one))
-    return {one.replica.key: late[0].replica.key for one in serving}
+    free = turns(survey, parts[0].service, parts)
+    late = next((one for one in free.awaited if is_late(survey, one)), None)
+    if late is None or free.serving:
+        return {}
+    staying = (one for one in parts if all(map(survey.is_leaving, one.wanted)))
+    serving = (one for one in staying if free.spares(one) and not _follows_later(survey, one))
+    return {one.replica.key: late for one in serving if one.replica != late.replica}
 
 
-def _is_late(survey: Survey, place: Place) -> bool:
-    """Whether the replica has been down for a while or for good, and not just for its image."""
-    if not place.wanted and is_over(place, survey.now):
-        return True
-    since = (_last_that_worked(survey, place) or place.ended[0]).since
-    is_starting = any(task.node and task.state is not TaskState.RUNNING for task in place.wanted)
-    return survey.now - since > GETS_READY_MS and not (is_starting or place.stopping)
-
-
-def _must_stop_first(survey: Survey, place: Place) -> bool:
-    return stops_first(survey.state, place) or repeats_work(place.service)
+def why_successor_fails(survey: Survey, old: Task) -> str:
+    """Why the tasks that start beside one that must leave do not replace it; empty if that is too
+    early to say."""
+    tasks = survey.state.tasks_in(old.replica)
+    new = [one for one in tasks if one.id > old.id and one.node and not survey.is_leaving(one)]
+    if any(map(survey.is_proven, new)):
+        return ""
+    if len(failed := [one for one in new if ended_by_itself(one)]) > 1:
+        return failed[-1].message or "it has ended"
+    for one in new:
+        if one.wanted and survey.now - one.created_at > GETS_READY_MS:
+            state = "is not ready" if one.state is TaskState.RUNNING else "is still being started"
+            return f"it {state} on {one.node}"
+    return ""
 
 
 def _to_move(survey: Survey, leaving: Sequence[Place], plan: DrainPlan) -> Iterator[Place]:
     """The replicas whose tasks must all leave, can leave, and may be replaced now."""
     for place in leaving:
-        has_to_stop_first = _must_stop_first(survey, place)
+        has_to_stop_first = must_stop_first(survey, place)
         must_move = all(survey.is_leaving(task) for task in place.wanted)
         can_move = not any(is_bound(survey, t) or is_awaited(survey, t) for t in place.wanted)
         if not (must_move and can_move and survey.now >= next_try_at(place)):
@@ -305,78 +310,3 @@ def _follows_later(survey: Survey, place: Place) -> bool:
     leaders = colocation.leaders_of(survey.state, place.wanted[-1])
     beside = (task for leader in leaders for task in survey.state.tasks_in(leader) if task.wanted)
     return any(task.state is TaskState.RUNNING and survey.is_leaving(task) for task in beside)
-
-
-def _room(
-    survey: Survey, places: Sequence[Place], service: Service, down: Sequence[Place] = ()
-) -> int:
-    """How many more replicas of the service may start to move, if those that are *down* count."""
-    waiting = {place.number for place in down}
-    moving = sum(place.number in waiting or _is_moving(survey, place) for place in places)
-    return max(0, _moves_max(service) - moving)
-
-
-def _moves_max(service: Service) -> int:
-    return max(1, service.spec.replicas // MOVES_DIVISOR)
-
-
-def _has_served(place: Place) -> bool:
-    return any(task.served_since is not None for task in place.wanted)
-
-
-def _is_down_after_move(survey: Survey, place: Place) -> bool:
-    """Whether the replica has stopped for a move, and no task has worked since. It keeps its turn,
-    because the others would probably fail too. After many failures its move is forgotten."""
-    spec = place.service.spec
-    if not _must_stop_first(survey, place):
-        return False
-    if spec.is_job or not (spec.task.ports or spec.ingress):
-        is_done = place.last is not None and has_completed_work(spec, place.last)
-        if is_done or runs_once(spec):
-            return False
-    last = _last_that_worked(survey, place)
-    return len(place.ended) >= ENDED_TASKS_PER_REPLICA_MAX if last is None else last.drained
-
-
-def _last_that_worked(survey: Survey, place: Place) -> Task | None:
-    """The newest task that serves, has served for a while, or served until Orb gave it up."""
-
-    def has_worked(task: Task) -> bool:
-        if task.served_since is None:
-            return False
-        served_ms = (task.since if task.ended else survey.now) - task.served_since
-        is_given_up = not (task.wanted or ended_by_itself(task))
-        return is_given_up or served_ms >= (PROVE_MS if task.ready else GETS_READY_MS)
-
-    worked = filter(has_worked, (*place.ended, *place.stopping, *place.wanted))
-    return max(worked, key=lambda task: (task.wanted, task.id), default=None)
-
-
-def _holds_nobody_up(survey: Survey, task: Task) -> bool:
-    """Whether a task has waited for a node for so long that others must not wait for it, or has
-    served for so long that the old one must be staying for another reason."""
-    if task.state is TaskState.NEW:
-        return _is_long_ago(survey, task.since)
-    return task.ready and _is_long_ago(survey, task.ready_since or survey.now)
-
-
-def _is_long_ago(survey: Survey, at: Millis) -> bool:
-    """Only the time under this leader counts: without one, no move could go on."""
-    return survey.now - max(at, survey.view.leading_since) > WAITS_IN_VAIN_MS
-
-
-def _is_moving(survey: Survey, place: Place) -> bool:
-    """Whether its new task is starting, next to the old one or after its end."""
-    arriving = [task for task in place.wanted if not survey.is_leaving(task)]
-    is_leaving = len(arriving) < len(place.wanted)
-    if is_leaving or not stops_first(survey.state, place):
-        return is_leaving and any(not _holds_nobody_up(survey, task) for task in arriving)
-    has_arrived = any(_serves_or_is_late(survey, task) for task in place.wanted)
-    return not has_arrived and not is_over(place, survey.now)
-
-
-def _serves_or_is_late(survey: Survey, task: Task) -> bool:
-    """Whether the next replica may stop: this task is ready, or will perhaps never be."""
-    if task.state is not TaskState.RUNNING:
-        return False
-    return task.ready or survey.now - task.since > GETS_READY_MS

@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from controlplane.reconcilers.arrivals import drained_task
+from controlplane.reconcilers.drain_turns import unproven_move
 from controlplane.reconcilers.long_stops import last_awaited
 from controlplane.reconcilers.replica_tasks import (
     Place,
@@ -49,8 +50,8 @@ def _old_tasks(survey: Survey) -> Iterator[TaskId]:
         for place in places:
             old = place.ended[:-ENDED_TASKS_PER_REPLICA_MAX]
             if old:
-                lasts = _last_placed(place), _last_served(place), drained_task(survey, place)
-                kept = (*_of_use(survey, place), *lasts)
+                moved = drained_task(survey, place), unproven_move(survey, place)
+                kept = (*_of_use(survey, place), _last_placed(place), _last_served(place), *moved)
                 yield from (task.id for task in old if task not in kept)
 
 

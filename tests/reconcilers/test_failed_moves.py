@@ -114,7 +114,8 @@ def test_a_server_without_restarts_is_named_while_it_waits_for_a_node():
     toy.do(RegisterNode(facts=some_facts("n3")))
     toy.is_full = True
     toy.run(100, 20_000)
-    assert (toy.where("web/1"), reasons(toy)) == (["-"], [HELD])
+    waits = "no other node takes web/1: it waits for a node"
+    assert (toy.where("web/1"), reasons(toy)) == (["-"], [waits, HELD])
 
 
 def test_servers_without_restarts_stop_in_turn_and_work_stops_at_the_timeout():
@@ -125,7 +126,7 @@ def test_servers_without_restarts_stop_in_turn_and_work_stops_at_the_timeout():
 def test_the_drain_goes_on_when_a_slow_replica_is_ready():
     toy = drained(ALWAYS, hangs)
     toy.behaviour = lambda task: Report(task=task.id, state=TaskState.RUNNING, ready=True)
-    toy.run(10, 1_000)
+    toy.run(40, 2_000)
     assert toy.living() == [f"web/{number}@n2 r1 RUNNING" for number in (1, 2, 3)]
 
 
@@ -141,5 +142,5 @@ def test_the_replica_that_is_down_can_move_again():
     toy = drained(ALWAYS, hangs)
     toy.do(RegisterNode(facts=some_facts("n3")))
     toy.set_availability("n2", Availability.DRAINING)
-    toy.run(10, 1_000)
+    toy.run(40, 2_000)
     assert toy.living() == [f"web/{number}@n3 r1 RUNNING" for number in (1, 2, 3)]

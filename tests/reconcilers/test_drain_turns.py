@@ -1,0 +1,207 @@
+"""A drain keeps the last replicas that work, and says what it waits for."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.api.nodes import node_view
+from controlplane.state.commands import RegisterNode, SetLabels
+from orb.lifecycle import Availability, TaskState
+from orb.spec import Placement, UpdateConfig, UpdateOrder
+from orb.work import Report
+from tests.api.looks import a_look
+from tests.factories import a_service_spec, a_task_spec, joining, some_facts
+from tests.reconcilers.settling import failed
+from tests.reconcilers.test_awaited_databases import NFS
+from tests.reconcilers.test_failed_moves import (
+    HELD,
+    NEVER,
+    PORTS,
+    crashes,
+    crashes_soon,
+    drain,
+    hangs,
+    left,
+    reasons,
+)
+from tests.reconcilers.test_joiners import Real
+
+STARTS_FIRST = a_service_spec(replicas=3, task=a_task_spec(ports=PORTS))
+STOPS_FIRST = replace(STARTS_FIRST, update=UpdateConfig(order=UpdateOrder.STOP_FIRST))
+BOTH = pytest.mark.parametrize("web", [STARTS_FIRST, STOPS_FIRST], ids=["start", "stop"])
+
+
+def pulls(task):
+    return Report(task=task.id, state=TaskState.PREPARING)
+
+
+def started(*services, nodes=1):
+    """The services on the first *nodes*, and a further node that is empty."""
+    toy = Real(nodes=nodes)
+    toy.apply_app(*services)
+    toy.run(60, 20_000)
+    toy.do(RegisterNode(facts=some_facts(f"n{nodes + 1}")))
+    return toy
+
+
+def fails_on(toy, node, how, *, service="web", after_ms=0):
+    def behaviour(task):
+        is_due = toy.now - (task.served_since or toy.now) >= after_ms
+        return (
+            how(task)
+            if (task.node, task.replica.service, is_due) == (node, service, True)
+            else None
+        )
+
+    toy.behaviour = behaviour
+
+
+@BOTH
+@pytest.mark.parametrize("how", [crashes, hangs])
+def test_a_successor_that_is_ready_and_then_fails_holds_up_the_others(web, how):
+    toy = started(web)
+    fails_on(toy, "n2", how, after_ms=10_000)
+    drain(toy, "n1")
+    toy.run(200, 5_000)
+    assert left(toy) == ["web/2", "web/3"]
+
+
+@BOTH
+def test_only_the_first_successor_is_watched(web):
+    toy = started(web)
+    drain(toy, "n1")
+    toy.run(30, 2_000)
+    assert (left(toy), reasons(toy)) == (["web/2", "web/3"], [])
+    toy.run(8, 2_000)
+    assert left(toy) == []
+
+
+@BOTH
+def test_none_is_watched_if_a_replica_stays(web):
+    toy = started(replace(web, replicas=4), nodes=2)
+    drain(toy, "n1")
+    toy.run(8, 2_000)
+    assert left(toy) == []
+
+
+def test_a_new_leader_lets_the_nodes_report_first():
+    toy = started(STOPS_FIRST)
+    drain(toy, "n1")
+    toy.run(4, 2_000)
+    toy.now = toy.leading_since = toy.now + 60_000
+    toy.run(4, 2_000)
+    assert left(toy) == ["web/2", "web/3"]
+    toy.run(6, 2_000)
+    assert left(toy) == []
+
+
+def test_a_long_watch_is_named():
+    toy = started(replace(STARTS_FIRST, update=UpdateConfig(monitor_ms=100_000)))
+    toy.run(60, 60_000)
+    drain(toy, "n1")
+    toy.run(90, 10_000)
+    how = "has not been ready for `monitor` since its move"
+    assert reasons(toy) == [f"shop.web/1 {how}, so Orb does not stop web/2, web/3"]
+
+
+@pytest.mark.parametrize("how", [crashes, hangs, pulls])
+def test_a_sidecar_that_fails_on_the_new_node_holds_up_its_service(how):
+    toy = started(STOPS_FIRST, joining())
+    fails_on(toy, "n2", how, service="side")
+    drain(toy, "n1")
+    toy.run(10, 2_000)
+    toy.set_availability("n1", Availability.CORDONED)
+    toy.run(60, 10_000)
+    drain(toy, "n1")
+    toy.run(300, 30_000)
+    assert sorted(left(toy)) == ["side/2", "side/3", "web/2", "web/3"]
+    assert reasons(toy)[-1] == HELD.replace("web/1", "side/1")
+
+
+def test_sidecars_that_follow_a_change_of_labels_do_not_count_as_staying():
+    task = a_task_spec(placement=Placement(constraints=("node.labels.old != yes",)))
+    toy = started(replace(STOPS_FIRST, task=task), joining())
+    fails_on(toy, "n2", crashes, service="side", after_ms=10_000)
+    toy.do(SetLabels(node="n1", labels={"old": "yes"}))
+    toy.run(100, 5_000)
+    assert sorted(left(toy)) == ["side/2", "side/3", "web/2", "web/3"]
+
+
+def test_a_failed_move_is_remembered_beside_replicas_that_stay():
+    toy = started(replace(STOPS_FIRST, replicas=6), nodes=2)
+    toy.set_availability("n2", Availability.CORDONED)
+    fails_on(toy, "n3", crashes_soon)
+    drain(toy, "n1")
+    toy.run(30, 1_000)
+    toy.run(200, 20_000)
+    assert len(left(toy)) == 2
+
+
+@pytest.mark.parametrize(
+    ("replicas", "mounts", "stay"),
+    [(3, (), []), (2, (), ["web/2"]), (3, (NFS,), ["web/2", "web/3"])],
+)
+def test_a_replica_that_fails_anyway_holds_up_only_the_last_one_and_databases(
+    replicas, mounts, stay
+):
+    toy = started(replace(STOPS_FIRST, replicas=replicas, task=a_task_spec(mounts=mounts)))
+    toy.behaviour = lambda task: failed(task) if task.replica.number == 1 else None
+    toy.run(100, 10_000)
+    drain(toy, "n1")
+    toy.run(60, 5_000)
+    assert left(toy) == stay
+
+
+def test_the_drain_waits_for_the_successor_of_a_server_without_restarts():
+    toy = started(replace(STARTS_FIRST, replicas=1, restart=NEVER))
+    fails_on(toy, "n2", pulls)
+    drain(toy, "n1")
+    toy.run(10, 5_000)
+    view = node_view(replace(a_look(toy.state), now=toy.now), toy.state.nodes["n1"])
+    assert (view.tasks, view.moving) == (1, ("shop.web/1",))
+
+
+@pytest.mark.parametrize(
+    ("how", "why"),
+    [
+        (crashes, "exit code 1"),
+        (hangs, "it is not ready on n2"),
+        (pulls, "it is still being started on n2"),
+    ],
+)
+def test_a_new_task_that_does_not_replace_the_old_one_is_named(how, why):
+    toy = started(replace(STARTS_FIRST, replicas=1))
+    fails_on(toy, "n2", how)
+    drain(toy, "n1")
+    toy.run(1, 1_000)
+    assert reasons(toy) == []
+    toy.run(80, 20_000)
+    assert reasons(toy) == [f"the new task of web/1 does not work, so the old one stays: {why}"]
+
+
+def test_those_that_wait_for_such_a_replica_are_named():
+    toy = started(STARTS_FIRST)
+    fails_on(toy, "n2", hangs)
+    drain(toy, "n1")
+    toy.run(100, 20_000)
+    assert reasons(toy)[1:] == ["shop.web/1 has not moved yet, so Orb does not stop web/2, web/3"]
+
+
+def test_one_replica_keeps_serving_beside_many_that_fail_anyway():
+    toy = started(replace(STOPS_FIRST, replicas=8))
+    toy.behaviour = lambda task: failed(task) if task.replica.number < 7 else None
+    toy.run(100, 20_000)
+    drain(toy, "n1")
+    toy.run(1, 1_000)
+    assert left(toy) == ["web/8"]
+
+
+def test_a_successor_that_is_no_longer_ready_can_move_again():
+    toy = started(STOPS_FIRST)
+    fails_on(toy, "n2", hangs, after_ms=10_000)
+    drain(toy, "n1")
+    toy.run(20, 5_000)
+    toy.do(RegisterNode(facts=some_facts("n3")))
+    drain(toy, "n2")
+    toy.run(10, 5_000)
+    assert toy.where("web/1") == ["n3"]
