@@ -38,6 +38,8 @@ class Victim(NamedTuple):
     needs: Needs
     spared_by: AppKey | None
     """Its app, if the other services of that leave it its room."""
+    is_alone: bool
+    """Whether its service has no other replica."""
 
 
 def preempted_by(task: Task) -> str:
@@ -108,7 +110,7 @@ class Preemption:
         Stores the victims."""
         state, candidates = self._room.state, self._room.candidates
         known: list[Needs] = []
-        kinds: dict[tuple[tuple[str, ...], int], tuple[int, int, AppKey | None]] = {}
+        kinds: dict[tuple[tuple[str, ...], int], tuple[int, int, AppKey | None, bool]] = {}
         going = Holdings(known)
         below: dict[int, Holdings] = defaultdict(lambda: Holdings(known))
         for name, there in state.tasks_on_node.items():
@@ -128,14 +130,14 @@ class Preemption:
                 if kind is None:
                     kind = kinds[key] = (len(known), *_ties_of(state, task.replica.owner))
                     known.append(self._needs_of(task))
-                number, cost, app = kind
+                number, cost, app, is_alone = kind
                 if is_going:
                     going.add(row, number)
                     self._going[row] = self._going.get(row, 0) + 1
                     continue
                 level = COSTS * task.priority + cost
                 below[level].add(row, number)
-                victims.append(Victim(task.id, level, known[number], app))
+                victims.append(Victim(task.id, level, known[number], app, is_alone))
                 if app is not None:
                     self._spared.setdefault(app, {})[row] = None
         return going, below
@@ -262,11 +264,11 @@ class Preemption:
         level, app = self._levels[threshold], request.service.owner
         there = self._victims.get(row, ())
         candidates = [each for each in there if each.level <= level and each.spared_by != app]
-        alone = candidates
+        enough = candidates
         for place, missing in short:
-            alone = [each for each in alone if each.needs.each[place] >= missing]
-        if alone:
-            return [min(alone, key=lambda each: (each.level, each.needs.each, -each.task))]
+            enough = [each for each in enough if each.needs.each[place] >= missing]
+        if enough:
+            return [min(enough, key=lambda it: (it.level, it.is_alone, it.needs.each, -it.task))]
         chosen: list[Victim] = []
         left = short
         while left:
@@ -312,13 +314,15 @@ class Preemption:
         return self._waiting(row)
 
 
-def _ties_of(state: State, key: ServiceKey) -> tuple[int, AppKey | None]:
-    """The cost of preempting the tasks of a service, and the app that spares them."""
-    if needs_its_node(state, key):
-        return 2, key.owner if is_spared(state, key, key) else None
+def _ties_of(state: State, key: ServiceKey) -> tuple[int, AppKey | None, bool]:
+    """The cost of preempting the tasks of a service, the app that spares them, and whether it has
+    only one replica."""
     service = state.services.get(key)
+    is_alone = service is not None and not service.spec.is_global and service.spec.replicas == 1
+    if needs_its_node(state, key):
+        return 2, key.owner if is_spared(state, key, key) else None, is_alone
     has_one_run = service is not None and service.spec.restart.condition is RestartCondition.NONE
-    return int(has_one_run), None
+    return int(has_one_run), None, is_alone
 
 
 def _covers(victims: list[Victim], short: list[tuple[int, int]]) -> bool:
