@@ -39,6 +39,14 @@ CREATE TABLE numbers (moment INTEGER NOT NULL, metric TEXT NOT NULL, data BLOB N
 PRAGMA user_version = {FORMAT};
 COMMIT;
 """
+_WRONG_ROWS: Final = """
+SELECT (SELECT count(*) FROM names WHERE typeof(digest) != 'blob' OR typeof(content) != 'blob')
+  + (SELECT count(*) FROM moments WHERE typeof(step) != 'integer' OR typeof(at) != 'integer'
+     OR typeof(kind) != 'text' OR names NOT IN (SELECT names.id FROM names) OR moments.id IS NULL)
+  + (SELECT count(*) FROM numbers WHERE typeof(moment) != 'integer' OR typeof(metric) != 'text'
+     OR typeof(data) != 'blob')
+"""
+"""It names every column, so it also fails if the description of a table is damaged."""
 
 
 class TooNew(Exception):
@@ -115,6 +123,13 @@ class Database:
     def close(self) -> None:
         """Close the file."""
         self._file.close()
+
+    def is_sound(self) -> bool:
+        """Read the whole file: SQLite has no checksums, and takes most flipped bits for data."""
+        for texts in ("SELECT DISTINCT kind FROM moments", "SELECT DISTINCT metric FROM numbers"):
+            self._file.execute(texts).fetchall()  # fails unless they are UTF-8
+        (verdict,) = self._file.execute("PRAGMA integrity_check(1)").fetchone()
+        return verdict == "ok" and not self._one(_WRONG_ROWS)
 
     @property
     def bytes_used(self) -> int:

@@ -7,6 +7,7 @@ import asyncio
 import shutil
 import sqlite3
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Final, TypeVar
 
@@ -26,6 +27,8 @@ from orb.errors import Unavailable
 from orb.logs import Logger
 
 FILE: Final = "metrics.db"
+SET_ASIDE: Final = "metrics.db.damaged"
+"""The last damaged file; it replaces an earlier one."""
 SUFFIXES: Final = ("", "-wal", "-shm")
 """The files that SQLite makes of one database."""
 FREE_BYTES_MIN: Final = 256 * 1024 * 1024
@@ -39,6 +42,10 @@ IN_MEMORY_BYTES_MAX: Final = 64 * 1024 * 1024
 FORGET_EVERY_S: Final = 60
 
 _DAMAGED: Final = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
+_UNCLEAR: Final = (0, sqlite3.SQLITE_ERROR, sqlite3.SQLITE_CONSTRAINT, sqlite3.SQLITE_MISMATCH)
+"""Damage causes these errors, but so does a wrong request. 0: the error has no code."""
+_OF_CONTENT: Final = (sqlite3.Error, TypeError, ValueError)
+"""The errors that a damaged file can cause."""
 _PRIMARY: Final = 0xFF
 """The bits of an SQLite error code that give the kind of error."""
 
@@ -168,9 +175,11 @@ class Store:
             self._database = None
 
     def _begin_anew(self, why: Exception) -> None:
-        """Delete a damaged file; the other servers have a copy of its content."""
+        """Set a damaged file aside; the other servers have a copy of its content."""
         self._close()
         if self._directory is not None:
+            with suppress(OSError):  # then it is deleted
+                (self._directory / FILE).replace(self._directory / SET_ASIDE)
             for suffix in SUFFIXES:
                 (self._directory / f"{FILE}{suffix}").unlink(missing_ok=True)
         if not self.replaced:
@@ -181,11 +190,19 @@ class Store:
         """Run *work*; run it again if the file was damaged."""
         try:
             return work()
-        except sqlite3.DatabaseError as error:
-            if getattr(error, "sqlite_errorcode", 0) & _PRIMARY not in _DAMAGED:
+        except _OF_CONTENT as error:
+            code = _code_of(error)
+            if not (code in _DAMAGED or (code in _UNCLEAR and self._is_damaged())):
                 raise
             self._begin_anew(error)
         return work()
+
+    def _is_damaged(self) -> bool:
+        """Examine the file. A failure of the disk says nothing about its content."""
+        try:
+            return not self._open().is_sound()
+        except _OF_CONTENT as error:
+            return _code_of(error) in {*_DAMAGED, *_UNCLEAR}
 
     # --- between the loop and the thread ------------------------------------------------------
     async def _write(self, work: Callable[[Database], None]) -> None:
@@ -225,6 +242,10 @@ class Store:
             return await done
         finally:
             self._waiting -= 1
+
+
+def _code_of(error: Exception) -> int:
+    return int(getattr(error, "sqlite_errorcode", 0)) & _PRIMARY
 
 
 assert COARSE_S % FINE_S == 0, "averages are of whole moments"  # noqa: S101 - of constants

@@ -18,7 +18,7 @@ from controlplane.metrics.database import (
     Table,
 )
 from controlplane.metrics.packing import number_at, pack, unpack
-from controlplane.metrics.store import FILE, Store
+from controlplane.metrics.store import FILE, SET_ASIDE, Store
 from orb.errors import Unavailable
 from tests import virtual_time
 
@@ -197,6 +197,51 @@ def test_a_damaged_file_begins_anew(tmp_path: Path, caplog: pytest.LogCaptureFix
     assert [record.message for record in caplog.records] == [
         "the history of metrics was damaged: a new one is started"
     ]
+
+
+@pytest.mark.parametrize(
+    "damage",
+    [
+        (b"content BLOB", b"contenu BLOB"),
+        (b"TABLE names", b"TAB\xccE names"),
+        (b"\x40\x20\x20", b"\x40\x20\x21"),
+        (b"cpu", b"cp\xf5"),
+        "UPDATE numbers SET data = 7",
+        "UPDATE moments SET at = x'00'",
+        "UPDATE moments SET names = 9",
+        "PRAGMA user_version = 0",
+    ],
+)
+def test_a_file_with_flipped_bits_is_set_aside(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture, damage: tuple[bytes, bytes] | str
+) -> None:
+    with_store(tmp_path, write_one)
+    path, later = tmp_path / FILE, T0 + COARSE_S
+    if isinstance(damage, str):
+        file = sqlite3.connect(path, isolation_level=None)
+        file.execute(damage)
+        file.close()
+    else:
+        path.write_bytes(path.read_bytes().replace(*damage))
+
+    async def work(store: Store) -> None:
+        await store.record(later, lambda: cpu(n1=2.0))
+        assert await store.read(("node", "n1", "cpu"), T0, later) == [Point(later, FINE_S, 2.0)]
+
+    with_store(tmp_path, work)
+    assert sorted(one.name for one in tmp_path.iterdir()) == [FILE, SET_ASIDE]
+    assert [record.message for record in caplog.records] == [
+        "the history of metrics was damaged: a new one is started"
+    ]
+
+
+def test_a_wrong_request_does_not_cost_the_history(tmp_path: Path) -> None:
+    async def work(store: Store) -> None:
+        await write_one(store)
+        await store.add(Moment(FINE_S, T0 + FINE_S), cpu(n1=2.0) * 2, T0)
+        await read_one(store)
+
+    with_store(tmp_path, work)
 
 
 def test_a_damaged_list_of_names_is_repaired_by_the_next_moment(tmp_path: Path) -> None:
