@@ -96,6 +96,22 @@ def test_a_test_that_the_engine_does_not_start_says_nothing_of_the_container() -
     assert caught.value.temporary
 
 
+class Stalling(Engine):
+    """The output of a command does not end."""
+
+    def _end(self) -> None:
+        """Its answer is stuck."""
+
+
+def test_a_test_that_has_succeeded_does_not_fail_because_its_output_is_late() -> None:
+    async def answer() -> tuple[bool, str]:
+        return await answered(Stalling(0, 0.01))
+
+    with pytest.raises(RuntimeFailure, match="is late") as caught:
+        run(answer())
+    assert caught.value.temporary
+
+
 class Refusing(Engine):
     """It reports 126 for a command without a process, and cannot list processes."""
 
