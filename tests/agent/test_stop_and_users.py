@@ -7,6 +7,7 @@ from typing import Any, cast
 
 import pytest
 
+from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.body import LABEL_PRE_STOP
 from agent.runtime.containers.hooks import before_stop, stop
 from agent.runtime.processes.plan import user_of
@@ -69,6 +70,51 @@ def test_a_program_has_the_whole_grace_period_after_a_long_command() -> None:
     run(stop(cast("Any", engine), {"Id": "c1", "Labels": labels}, "SIGTERM", Millis(10_000)))
 
     assert engine.sent == [(10, "SIGTERM")]
+
+
+class Cutting(Saving):
+    """Its commands end at once. It does not answer the calls of one *kind* in some *seconds*."""
+
+    def __init__(self, kind: str, seconds: range) -> None:
+        super().__init__()
+        self.kind, self.seconds = kind, seconds
+        self.ran: list[str] = []
+
+    async def read(self, call: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
+        is_cut = round(asyncio.get_running_loop().time()) in self.seconds
+        if is_cut and self.kind in {call.__name__, *map(str, args)}:
+            raise RuntimeFailure("no answer", temporary=True)
+        return call(*args, **kwargs)
+
+    def exec_create(self, *words: Any, **__: Any) -> dict[str, str]:
+        self.ran += words[1]
+        return {"Id": "e1"}
+
+    async def open(self, *_: Any) -> tuple[asyncio.StreamReader, "Saving"]:
+        reader = asyncio.StreamReader()
+        reader.feed_eof()
+        return reader, self
+
+
+@pytest.mark.parametrize(
+    ("kind", "seconds", "ran", "signal_at"),
+    [
+        ("exec_create", range(5), ["flush", "leave"], 7),
+        ("['leave']", range(1), ["flush", "leave"], 1),
+        ("exec_inspect", range(2), ["flush", "leave"], 3),
+        ("inspect_container", range(2, 4), ["flush", "leave"], 0),
+        ("exec_create", range(100), [], 7),
+    ],
+)
+def test_calls_that_are_cut_neither_skip_nor_repeat_a_step_of_the_stop(
+    kind: str, seconds: range, ran: list[str], signal_at: int
+) -> None:
+    engine = Cutting(kind, seconds)
+    labels = {LABEL_PRE_STOP: '[{"command": ["flush"]}, {"command": ["leave"]}]'}
+
+    run(stop(cast("Any", engine), {"Id": "c1", "Labels": labels}, "SIGTERM", Millis(10_000)))
+
+    assert (engine.ran, engine.sent) == (ran, [(signal_at, "SIGTERM")])
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root may choose the user of a process")

@@ -7,8 +7,8 @@ each have the grace period: commands often wait until no more requests arrive.
 
 import asyncio
 import contextlib
-from collections.abc import Mapping
-from typing import Any, Final
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Any, Final, TypeVar
 
 import docker.errors
 import msgspec
@@ -31,7 +31,10 @@ HOOK_SECONDS_MAX: Final = 600
 """A command after the start that takes longer has failed, and so has the task."""
 ANSWER_BYTES_MAX: Final = 1_024
 """Earlier output of a failing command is discarded: its error comes last."""
+REPEAT_SECONDS: Final = (1, 2, 4)
+"""The pauses before further attempts if the engine has not answered. Then the step has failed."""
 
+_T = TypeVar("_T")
 _HOOKS: Final = msgspec.json.Decoder(tuple[Hook, ...])
 log = Logger("docker")
 
@@ -110,22 +113,57 @@ async def _run_well(engine: Engine, container: str, hook: Hook) -> None:
         raise RuntimeFailure(f"`post_start`: {name} failed with {code}: {answer}".strip(": "))
 
 
-async def before_stop(engine: Engine, container: str, labels: Mapping[str, str]) -> None:
-    """Run the commands in the container's labels; a failure does not delay the stop."""
+async def before_stop(
+    engine: Engine, container: str, labels: Mapping[str, str], seconds: float | None = None
+) -> None:
+    """Run the commands in the container's labels, for at most *seconds* in each attempt. One that
+    fails does not delay the stop. One that the engine breaks off runs again."""
     try:
-        hooks = _HOOKS.decode(labels.get(LABEL_PRE_STOP) or "[]")
+        left = [*_HOOKS.decode(labels.get(LABEL_PRE_STOP) or "[]")]
     except msgspec.DecodeError as error:  # of a newer agent: the container must stop all the same
         log.warning("the `pre_stop` commands of a container cannot be read", why=error)
         return
-    for hook in hooks:
+
+    async def attempt() -> None:
+        async with asyncio.timeout(seconds):
+            while left:
+                await _run_before_stop(engine, container, left[0])
+                del left[0]
+
+    try:
+        await _repeated(attempt)
+    except TimeoutError:
+        log.warning("`pre_stop` was ended after the grace period", container=container)
+    except RuntimeFailure as failure:
+        _log_failure(left[0], -1, str(failure))
+
+
+async def _run_before_stop(engine: Engine, container: str, hook: Hook) -> None:
+    """Raises RuntimeFailure(temporary=True) only."""
+    try:
+        code, answer = await _run(engine, container, hook)
+    except RuntimeFailure as failure:
+        if failure.temporary:
+            raise
+        code, answer = -1, str(failure)
+    if code:
+        _log_failure(hook, code, answer)
+
+
+def _log_failure(hook: Hook, code: int, why: str) -> None:
+    log.warning("a `pre_stop` command has failed", command=hook.command[0], code=code, why=why)
+
+
+async def _repeated(step: Callable[[], Awaitable[_T]]) -> _T:
+    """The result of a step, which is tried a few times if the engine does not answer."""
+    for pause in REPEAT_SECONDS:
         try:
-            code, answer = await _run(engine, container, hook)
+            return await step()
         except RuntimeFailure as failure:
-            code, answer = -1, str(failure)
-        if code:
-            log.warning(
-                "a `pre_stop` command has failed", command=hook.command[0], code=code, why=answer
-            )
+            if not failure.temporary:
+                raise
+        await asyncio.sleep(pause)
+    return await step()
 
 
 async def _run(engine: Engine, container: str, hook: Hook) -> tuple[int, str]:
@@ -141,7 +179,7 @@ async def _run(engine: Engine, container: str, hook: Hook) -> tuple[int, str]:
 
     try:
         await run_until_first_ends(read(), running.until_end_is_missed())
-        return await running.wait(), said.decode(errors="replace").strip()
+        return await _repeated(running.wait), said.decode(errors="replace").strip()
     except RuntimeFailure as failure:
         if failure.temporary or not await _runs(engine, container):
             raise
@@ -157,16 +195,16 @@ async def stop(engine: Engine, found: Mapping[str, Any], signal: str, grace_ms: 
     period, then kill it."""
     api = await engine.connect()
     loop = asyncio.get_running_loop()
-    try:
-        async with asyncio.timeout(grace_ms / 1_000):
-            await before_stop(engine, found["Id"], found["Labels"])
-    except TimeoutError:
-        log.warning("`pre_stop` was ended after the grace period", container=found["Id"])
+    await before_stop(engine, found["Id"], found["Labels"], grace_ms / 1_000)
     deadline = loop.time() + grace_ms / 1_000
     await send(engine, found["Id"], signal)
     while loop.time() < deadline:
-        if not await _runs(engine, found["Id"]):
-            return
+        try:
+            if not await _runs(engine, found["Id"]):
+                return
+        except RuntimeFailure as failure:
+            if not failure.temporary:  # else go on: a new stop would send a second signal
+                raise
         await asyncio.sleep(min(STOP_POLL_SECONDS, max(0.0, deadline - loop.time())))
     await send(engine, found["Id"], KILL)
     with contextlib.suppress(docker.errors.NotFound):
