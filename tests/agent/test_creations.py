@@ -29,6 +29,15 @@ def task(number: int, *mounts: Mount) -> Assignment:
     return replace(an_assignment(spec=a_task_spec(mounts=mounts)), task=TaskId(number))
 
 
+def created(*networks: str, mode: str = "shop") -> dict[str, Any]:
+    """An inspected container that has never run."""
+    return {
+        "State": {"Status": "created"},
+        "HostConfig": {"NetworkMode": mode},
+        "NetworkSettings": {"Networks": {name: {} for name in networks}},
+    }
+
+
 FIRST = OWNER.container(task(1).replica, TaskId(1))
 WAITS = (
     "waiting for the Docker Engine to mount a volume or to fill it from the image, for the "
@@ -44,9 +53,10 @@ class SlowEngine:
         self.made: set[str] = set()
         self.connect = AsyncMock()
 
-    async def read(self, _call: object, name: str) -> None:
+    async def read(self, _call: object, name: str) -> object:
         if name not in self.made:
             raise docker.errors.NotFound("no such container")
+        return created("shop")
 
     async def change(self, _call: object, body: Any, name: str, _platform: None) -> Any:
         if name in self.taken:
@@ -123,3 +133,15 @@ def test_a_damaged_list_delays_nobody(tmp_path: Path) -> None:
     (tmp_path / FILE).write_bytes(b"\0")
 
     assert run(attempt(an_agent(SlowEngine(), tmp_path), task(2, DATA))) == "created"
+
+
+@pytest.mark.parametrize(("is_removed", "result"), [(False, WAITS), (True, "failed")])
+def test_a_task_without_volumes_waits_for_its_own_slow_creation(
+    tmp_path: Path, result: str, *, is_removed: bool
+) -> None:
+    """A second request fails, because the first one has the name."""
+    agent = an_agent(SlowEngine(), tmp_path)
+    first = run(attempt(agent, task(1)))
+    agent.forget(TaskId(1 if is_removed else 17), has_container=False)
+
+    assert [first, run(attempt(agent, task(1)))] == ["timed out", result]

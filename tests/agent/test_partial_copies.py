@@ -1,4 +1,4 @@
-"""No task starts on a volume whose copy from the image was cut short by a full disk."""
+"""No task starts on a volume whose copy from the image was cut short."""
 
 import asyncio
 from collections.abc import Callable
@@ -7,12 +7,15 @@ from pathlib import Path
 from typing import Any
 from unittest.mock import AsyncMock
 
+import docker.errors
 import pytest
 
+from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.engine import refusal
 from agent.runtime.containers.partial_copies import NOTES
+from orb.ids import TaskId
 from orb.spec import Mount, VolumeSpec
-from tests.agent.test_creations import DATA, an_agent, attempt, task
+from tests.agent.test_creations import DATA, FIRST, SHARE, an_agent, attempt, created, task
 from tests.agent.test_docker_volumes import OWNER
 
 NAME = OWNER.volume("default", "shop", "data")
@@ -46,8 +49,9 @@ class Filling:
 def waits(data: Path, *, is_saved: bool = True) -> str:
     way_on = f"run `rm {data / NOTES / NAME}`" if is_saved else "restart the agent"
     return (
-        f"the volume {NAME} may have only a part of the image's files, because the disk was full "
-        f"during their copy. If it has data that you need, such as a restored backup, {way_on} on "
+        f"the volume {NAME} may have only a part of the image's files, because a full disk or "
+        "the Docker Engine broke off their copy. If it has data that you need, such as a restored "
+        f"backup, {way_on} on "
         "this node: tasks then start on it as it is. Otherwise make room and move all files out of "
         f"{data}/volume, to have it filled again"
     )
@@ -114,3 +118,69 @@ def test_a_note_is_written_as_soon_as_that_is_possible(tmp_path: Path) -> None:
 
     assert before == ["failed", waits(tmp_path, is_saved=False)]
     assert asyncio.run(attempt(agent, task(2, DATA))) == waits(tmp_path)
+
+
+class Crashing(Filling):
+    """It copies one file and gives no answer. Afterwards it has the container *left*."""
+
+    def __init__(self, folder: Path, left: object = None) -> None:
+        super().__init__(folder)
+        self.left = left
+
+    async def read(self, _call: object, _name: str = "", filters: object = None) -> object:
+        if _name == FIRST and self.left is None:
+            raise docker.errors.NotFound("no such container")
+        return self.left if _name == FIRST else await super().read(_call, _name, filters)
+
+    async def change(self, *call: Any) -> Any:
+        if "HostConfig" in call[1]:
+            raise refusal("no such container", 400)
+        try:
+            return await super().change()
+        except RuntimeFailure:
+            raise RuntimeFailure("no answer", temporary=True) from None
+
+    mount = change
+
+
+@pytest.mark.parametrize("number", [1, 2], ids=["the same task", "the next task"])
+@pytest.mark.parametrize(
+    ("left", "finishes"),
+    [
+        (None, False),
+        (created(), False),
+        (created("shop"), True),
+        (created(mode="container:1"), True),
+    ],
+)
+def test_tasks_wait_after_a_copy_without_an_answer_unless_it_was_finished(
+    tmp_path: Path, number: int, left: object, *, finishes: bool
+) -> None:
+    engine = Crashing(tmp_path / "volume", left)
+
+    results = [
+        asyncio.run(attempt(an_agent(engine, tmp_path), task(one, DATA))) for one in (1, number)
+    ]
+
+    assert results == ["no answer", "created" if finishes else waits(tmp_path)]
+
+
+@pytest.mark.parametrize("has_container", [False, True])
+def test_the_removal_of_a_task_does_not_change_what_counts_as_finished(
+    tmp_path: Path, *, has_container: bool
+) -> None:
+    engine = Crashing(tmp_path / "volume")
+    agent = an_agent(engine, tmp_path)
+    asyncio.run(attempt(agent, task(1, DATA)))
+
+    agent.forget(TaskId(1), has_container=has_container)
+
+    assert of_new_agent(engine) == ("created" if has_container else waits(tmp_path))
+
+
+def test_files_of_a_task_that_went_ahead_do_not_count_as_a_part_of_a_copy(tmp_path: Path) -> None:
+    engine = Crashing(tmp_path / "volume")
+    agent = an_agent(engine, tmp_path)
+    tasks = task(1, DATA, SHARE), task(2, DATA), task(3, DATA, SHARE)
+
+    assert [asyncio.run(attempt(agent, one)) for one in tasks] == ["no answer", *["created"] * 2]

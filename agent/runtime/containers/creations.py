@@ -7,7 +7,7 @@ on after the call has timed out or the agent has ended, so a file lists the call
 import asyncio
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from http import HTTPStatus
 from pathlib import Path
 from typing import Any, Final
@@ -19,13 +19,15 @@ from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.body import Owner
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.images import Images
+from agent.runtime.containers.left_containers import is_unfinished
 from agent.runtime.containers.mounts import (
     NO_IMAGE,
     OwnVolumes,
     explain_missing_path,
     may_need_server,
 )
-from agent.runtime.containers.partial_copies import NOTES, PartialCopies
+from agent.runtime.containers.partial_copies import NOTES, Folders, PartialCopies
+from orb.ids import TaskId
 from orb.logs import Logger
 from orb.spec import MountKind
 from orb.work import Assignment
@@ -43,6 +45,8 @@ class _Creation:
     uses: frozenset[str]
     fills: frozenset[str]
     may_hang_on: frozenset[str]
+    empty: Folders = field(default_factory=dict)
+    """Those that were empty before, and that no other task gets until this creation is over."""
 
     def delays(self, other: "_Creation") -> bool:
         """Whether the other must wait. It never waits for a file server that it does not use."""
@@ -82,19 +86,25 @@ class Creations:
         for other, theirs in (self._awaited | self._unanswered).items():
             if theirs.delays(ours):
                 raise _waiting(other)
-        guard = self._copies.guard(assignment.spec.container.mounts, volumes)
-        if not ours.fills:
-            async with guard:
-                return await self._request(assignment, body, name)
         self._awaited[name] = ours
-        self._save()
         try:
-            async with guard:
+            async with self._copies.guard(assignment.spec.container.mounts, volumes) as empty:
+                held = {key: one for key, one in empty.items() if ours.may_hang_on <= {key}}
+                self._awaited[name] = ours = replace(ours, empty=held)
+                self._save()
                 with self._noting_silence(name, ours):
                     return await self._request(assignment, body, name)
         finally:
             del self._awaited[name]
             self._save()
+
+    def forget(self, task: TaskId, *, has_container: bool) -> None:
+        """Forget the call of a task that is being removed, unless it may leave a part of a copy.
+        Without its container, a complete creation would look like one that has failed."""
+        for name, creation in [*self._unanswered.items()]:
+            if name.endswith(f"-{task:x}") and (has_container or not creation.fills):
+                del self._unanswered[name]
+                self._save()
 
     @contextmanager
     def _noting_silence(self, name: str, creation: _Creation) -> Iterator[None]:
@@ -137,17 +147,29 @@ class Creations:
         if name not in self._unanswered:
             return
         async with self._asking.setdefault(name, asyncio.Lock()):
-            if name in self._unanswered and not await self._is_under_way(name, asker):
-                del self._unanswered[name], self._asking[name]
-                self._save()
+            if name not in self._unanswered:
+                return
+            found = await self._inspect(name)
+            if found is None and await self._is_under_way(name, asker):
+                return
+            creation = self._unanswered.get(name)
+            if creation and (found is None or is_unfinished(found)):
+                await self._copies.note_filled(creation.empty)
+            self._unanswered.pop(name, None)
+            del self._asking[name]
+            self._save()
+
+    async def _inspect(self, name: str) -> Mapping[str, Any] | None:
+        api = await self._engine.connect()
+        try:
+            found: Mapping[str, Any] = await self._engine.read(api.inspect_container, name)
+        except docker.errors.NotFound:
+            return None
+        return found
 
     async def _is_under_way(self, name: str, asker: Assignment) -> bool:
         """Such a container cannot be inspected, but its name is taken. A request for that name
         tells; it creates nothing, because it wants the volumes of a missing container."""
-        api = await self._engine.connect()
-        with suppress(docker.errors.NotFound):
-            await self._engine.read(api.inspect_container, name)
-            return False
         image = await self._images.name_of(asker.spec.container)
         body = {"Image": image, "Cmd": ["none"], "HostConfig": {"VolumesFrom": [_NO_CONTAINER]}}
         try:

@@ -1,4 +1,5 @@
-"""Keeps tasks off a volume that got only a part of an image's files, because its disk was full.
+"""Keeps tasks off a volume that got only a part of an image's files, because its disk was full
+or the engine has crashed.
 
 The engine leaves that part in the volume, and never fills one that has files. They are not deleted
 here: another container or a person may have written there during the copy.
@@ -23,6 +24,9 @@ from orb.spec import Mount, MountKind
 NOTES: Final = "partial-copies"
 """The folder of the notes, in the data folder of the agent."""
 
+Folders = Mapping[str, str]
+"""The folders of volumes, by the engine's names."""
+
 
 class PartialCopies:
     """An empty file in the folder *notes* stands for each such volume. None: nothing is noted."""
@@ -33,33 +37,40 @@ class PartialCopies:
         """Notes for which the disk had no room."""
 
     @asynccontextmanager
-    async def guard(self, mounts: Iterable[Mount], names: OwnVolumes) -> AsyncIterator[None]:
-        """Surround the creation of a container. Raises RuntimeFailure if it must wait."""
+    async def guard(self, mounts: Iterable[Mount], names: OwnVolumes) -> AsyncIterator[Folders]:
+        """Surround the creation of a container; yields the empty volumes that it may fill. Raises
+        RuntimeFailure if it must wait."""
         empty = await self._to_fill(mounts, names)
         try:
-            yield
+            yield empty
         except RuntimeFailure as failure:
-            for note, folder in empty.items():
-                if failure.no_room and await _has_files(folder) and not await self._is_used(note):
-                    self._save(note)
+            if failure.no_room:
+                await self.note_filled(empty)
             raise
 
-    async def _is_used(self, note: Path) -> bool:
+    async def note_filled(self, empty: Folders) -> None:
+        """Note those of the formerly *empty* volumes that a failed creation has left with files."""
+        if self._notes is not None:
+            for name, folder in empty.items():
+                if await _has_files(Path(folder)) and not await self._is_used(name):
+                    self._save(self._notes / name)
+
+    async def _is_used(self, name: str) -> bool:
         """Whether a container runs on the volume: the new files may be its data."""
         with suppress(RuntimeFailure):
             api = await self._engine.connect()
-            return bool(await self._engine.read(api.containers, filters={"volume": note.name}))
+            return bool(await self._engine.read(api.containers, filters={"volume": name}))
         return False
 
-    async def _to_fill(self, mounts: Iterable[Mount], names: OwnVolumes) -> Mapping[Path, Path]:
-        """The empty folders that the engine may fill, by their notes. Raises RuntimeFailure."""
+    async def _to_fill(self, mounts: Iterable[Mount], names: OwnVolumes) -> Folders:
+        """The empty volumes that the engine may fill. Raises RuntimeFailure."""
         if self._notes is None:
             return {}
-        empty: dict[Path, Path] = {}
+        empty: dict[str, str] = {}
         for mount in (one for one in mounts if one.kind is MountKind.VOLUME):
             note = self._notes / names.called(mount)
             if folder := await self._check(mount, note):
-                empty[note] = folder
+                empty[note.name] = str(folder)
         if empty:
             with suppress(OSError):  # now: a folder needs a block of the disk, and a note does not
                 self._notes.mkdir(exist_ok=True)
@@ -132,8 +143,9 @@ def _waiting(note: Path, folder: Path, *, is_saved: bool) -> RuntimeFailure:
     """The safe way comes first: a note outlasts the removal of its volume, and a restore."""
     way_on = f"run `rm {quote(str(note))}`" if is_saved else "restart the agent"
     return RuntimeFailure(
-        f"the volume {note.name} may have only a part of the image's files, because the disk was "
-        "full during their copy. If it has data that you need, such as a restored backup, "
+        f"the volume {note.name} may have only a part of the image's files, because a full disk "
+        "or the Docker Engine broke off their copy. If it has data that you need, such as a "
+        "restored backup, "
         f"{way_on} on this node: tasks then start on it as it is. Otherwise make room and move all "
         f"files out of {folder}, to have it filled again",
         temporary=True,

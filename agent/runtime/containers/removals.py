@@ -2,13 +2,15 @@
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping
+from typing import Any
 
 import docker.errors
 
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.hooks import CONFLICT
+from agent.runtime.containers.left_containers import is_unfinished
 from agent.runtime.containers.missing_devices import MissingDevices
 from agent.runtime.containers.observed import end_orphans
 from agent.runtime.containers.tasks import TaskContainers
@@ -40,6 +42,13 @@ class Removals:
         """Remove a container that has not started, so that its task can get another one."""
         await self.remove(identity, "created")
         self._containers.forget(task)
+
+    async def refuse_unfinished(self, found: Mapping[str, Any] | None, task: TaskId) -> None:
+        """Discard a listed container whose creation was broken off, and raise RuntimeFailure: it
+        lacks its networks, and its volumes may have only a part of the image's files."""
+        if found and is_unfinished(found):
+            await self.discard(found["Id"], task)
+            raise RuntimeFailure("the Docker Engine has not finished its container", temporary=True)
 
     @contextlib.asynccontextmanager
     async def on_failure(

@@ -33,6 +33,7 @@ from agent.runtime.containers.host_config import (
 )
 from agent.runtime.containers.images import Images
 from agent.runtime.containers.joined import destinations, joined_containers, with_joined
+from agent.runtime.containers.left_containers import has_started, is_unfinished
 from agent.runtime.containers.logs import files_of, lines_of
 from agent.runtime.containers.lost_networks import with_losses
 from agent.runtime.containers.missed_ends import MissedEnds
@@ -150,6 +151,7 @@ class DockerRuntime:
             return await self._inspect(found["Id"], assignment.task)
         if found and found["State"] != "created":
             return check_ended(await self._inspect(found["Id"], assignment.task), assignment)
+        await self._removals.refuse_unfinished(found, assignment.task)
         written = assignment.spec.container
         assignment = await self._with_ports(as_made(self._owner, assignment))
         await remap_owners(self._engine, assignment, self._places)
@@ -176,7 +178,8 @@ class DockerRuntime:
             ):
                 await self._networks.connect(identity, networks)
                 run = self._engine.mount if may_need_server(assignment) else self._engine.change
-                await run(api.start, identity)
+                if not (found and await has_started(self._engine, identity)):
+                    await run(api.start, identity)
             await self._run_hooks(identity, assignment)
         return await self._inspect(identity, assignment.task)
 
@@ -201,6 +204,7 @@ class DockerRuntime:
     async def remove(self, task: TaskId) -> None:
         """Remove the container, its anonymous volumes, and the app's network if now unused."""
         found = await self._containers.find(task)
+        self._creations.forget(task, has_container=found is not None and not is_unfinished(found))
         if found is not None:
             await self._volumes.rescue(found)
             await self._removals.remove(found["Id"], found["State"])

@@ -1,0 +1,27 @@
+"""Judges a container that a call without an answer has left, before its task uses it."""
+
+from collections.abc import Mapping
+from typing import Any
+
+from agent.runtime.containers.engine import Engine
+from agent.runtime.docker_endpoints import networks_of
+
+
+def is_unfinished(container: Mapping[str, Any]) -> bool:
+    """Whether the engine has not finished the creation of a listed or inspected container, as after
+    a crash. It saves the container, then fills the volumes, and adds the networks last. One that
+    joins the network of another container never gets any."""
+    state = container["State"]
+    status = state if isinstance(state, str) else state["Status"]
+    if status != "created" or networks_of(container):
+        return False
+    return not container["HostConfig"]["NetworkMode"].startswith("container:")
+
+
+async def has_started(engine: Engine, identity: str) -> bool:
+    """Whether an earlier call has started the container; another one would run an ended program
+    again. A listing shows `created` during the start, but an inspection waits for it. Raises
+    RuntimeFailure and NotFound."""
+    api = await engine.connect()
+    inspected = await engine.read(api.inspect_container, identity)
+    return bool(inspected["State"]["Status"] != "created")
