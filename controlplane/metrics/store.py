@@ -154,6 +154,8 @@ class Store:
             except TooNew as error:
                 self._too_new = f"{file} was written by a newer version of Orb: {error}"
                 raise _NotKept(self._too_new) from None
+            if not self._database.is_sound():  # a damaged index hides new moments without an error
+                raise sqlite3.DatabaseError("its content is inconsistent")
         return self._database
 
     def _with_room(self) -> Database:

@@ -5,6 +5,7 @@ import math
 import sqlite3
 from collections.abc import Callable, Coroutine
 from pathlib import Path
+from typing import cast
 
 import pytest
 
@@ -209,6 +210,7 @@ def test_a_damaged_file_begins_anew(tmp_path: Path, caplog: pytest.LogCaptureFix
         "UPDATE numbers SET data = 7",
         "UPDATE moments SET at = x'00'",
         "UPDATE moments SET names = 9",
+        "UPDATE moments SET step = 'x'",
         "PRAGMA user_version = 0",
     ],
 )
@@ -233,6 +235,15 @@ def test_a_file_with_flipped_bits_is_set_aside(
     assert [record.message for record in caplog.records] == [
         "the history of metrics was damaged: a new one is started"
     ]
+
+
+def test_damage_that_appears_later_is_noticed_at_the_first_error(tmp_path: Path) -> None:
+    async def work(store: Store) -> None:
+        await store.add(Moment(FINE_S, T0), [Table("node", b"", {"cpu": cast("bytes", 7)})], T0)
+        await store.record(T0 + COARSE_S, lambda: cpu(n1=2.0))
+        assert await store.moments() == [Moment(FINE_S, T0 + COARSE_S)]
+
+    with_store(tmp_path, work)
 
 
 def test_a_wrong_request_does_not_cost_the_history(tmp_path: Path) -> None:
