@@ -379,7 +379,8 @@ def test_the_slice_is_defined_before_a_container_of_an_earlier_boot_starts(
         steps.append("define")
         return True
 
-    engine = Starting(listed("task", 10, state="created"))
+    networks: Any = {"NetworkSettings": {"Networks": {"none": {}}}}
+    engine = Starting(listed("task", 10, state="created") | networks)
     runtime = Listed(engine)
     monkeypatch.setattr("agent.runtime.containers.runtime.define_slice", define_slice)
     monkeypatch.setattr(runtime._networks, "_engine", engine)

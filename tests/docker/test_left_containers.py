@@ -1,12 +1,13 @@
-"""A start whose earlier call got no answer, and takes effect during the next attempt."""
+"""A start finds the container of an earlier attempt whose call got no answer."""
 
 import docker
 import pytest
 
+from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.body import Owner, container_body
 from agent.runtime.containers.runtime import DockerRuntime
 from tests.docker.engines import HOST
-from tests.docker.test_docker_runtime import assignment
+from tests.docker.test_docker_runtime import assignment, runtime
 
 pytestmark = pytest.mark.docker
 
@@ -29,10 +30,27 @@ async def test_work_that_has_run_meanwhile_does_not_run_again(
             api.wait(left)
             starts.append(started_at())
 
-    runtime = DockerRuntime(HOST, owner, "127.0.0.1", resolving=resolving)
+    made = DockerRuntime(HOST, owner, "127.0.0.1", resolving=resolving)
     try:
-        seen = await runtime.start(task)
+        seen = await made.start(task)
     finally:
-        await runtime.close()
+        await made.close()
 
     assert (seen.container_id, seen.exit_code, [started_at()]) == (left, 0, starts)
+
+
+async def test_a_container_that_the_engine_has_not_finished_is_created_anew(
+    engine: docker.DockerClient, cluster: str
+) -> None:
+    api, task = engine.api, assignment(command=("true",))
+    body = container_body(api.api_version, Owner(cluster, "n1"), task, "127.0.0.1", ())
+    left = api.create_container_from_config(dict(body))["Id"]
+    for network in api.inspect_container(left)["NetworkSettings"]["Networks"]:
+        api.disconnect_container_from_network(left, network)
+
+    async with runtime(cluster) as made:
+        with pytest.raises(RuntimeFailure, match="has not finished") as caught:
+            await made.start(task)
+        seen = await made.start(task)
+
+    assert (caught.value.temporary, seen.container_id == left) == (True, False)
