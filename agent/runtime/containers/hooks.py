@@ -131,11 +131,10 @@ async def before_stop(
                 del left[0]
 
     try:
-        await _repeated(attempt)
+        with contextlib.suppress(RuntimeFailure):  # each attempt has logged it
+            await _repeated(attempt)
     except TimeoutError:
         log.warning("`pre_stop` was ended after the grace period", container=container)
-    except RuntimeFailure as failure:
-        _log_failure(left[0], -1, str(failure))
 
 
 async def _run_before_stop(engine: Engine, container: str, hook: Hook) -> None:
@@ -143,11 +142,12 @@ async def _run_before_stop(engine: Engine, container: str, hook: Hook) -> None:
     try:
         code, answer = await _run(engine, container, hook)
     except RuntimeFailure as failure:
+        _log_failure(hook, -1, str(failure))
         if failure.temporary:
             raise
-        code, answer = -1, str(failure)
-    if code:
-        _log_failure(hook, code, answer)
+    else:
+        if code:
+            _log_failure(hook, code, answer)
 
 
 def _log_failure(hook: Hook, code: int, why: str) -> None:
