@@ -51,7 +51,7 @@ from controlplane.state.rollback_notes import (
 )
 from controlplane.state.spared_databases import note_on_spared, runs_on, with_spared
 from controlplane.state.stamp import Stamp
-from controlplane.state.tables import Release, Service, State
+from controlplane.state.tables import Release, State
 from controlplane.state.undo_refusals import secrets_of, why_no_target
 from controlplane.state.upgraded_databases import with_upgraded
 from orb import trust
@@ -65,7 +65,7 @@ NAMES_TRUST_RULES: Final = 3
 
 RETURNS_TO_SECRETS_RULES: Final = 3
 """Since these rules, a release that fails with new stored secrets, and has no way back, is paused
-if its service has stopped the old tasks, so that the former content returns."""
+if its service stops old tasks first: it returns to the former content. Before, it stayed down."""
 
 KNOWS_WAS_DONE_RULES: Final = 3
 """Since these rules, a release that was done is marked when it fails, so that its version can serve
@@ -217,15 +217,7 @@ def _is_down_with_new_secrets(state: State, now: Release, name: str) -> bool:
     if good is None or service is None or state.rules < RETURNS_TO_SECRETS_RULES:
         return False
     is_new = now.status is ReleaseStatus.ROLLING and secrets_of(good) != secrets_of(now)
-    return is_new and (service.stops_first or _has_replaced_all(state, service, good))
-
-
-def _has_replaced_all(state: State, service: Service, good: Release) -> bool:
-    """Whether the update since the *good* release has stopped the last older task."""
-    tasks = (task for one in state.replicas_in(service.key) for task in state.tasks_in(one.key))
-    older = [task for task in tasks if task.revision != service.revision]
-    was_replaced = any(task.successor > good.number and task.served_since for task in older)
-    return was_replaced and not any(task.wanted for task in older)
+    return is_new and service.stops_first
 
 
 class _WayBack(NamedTuple):

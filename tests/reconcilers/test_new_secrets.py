@@ -7,7 +7,7 @@ import pytest
 from controlplane.state.commands import ApplyApp, SetSecret, UndoRelease
 from controlplane.state.tables import Task
 from orb.contents import FileKind
-from orb.ids import AppKey, Millis
+from orb.ids import AppKey
 from orb.lifecycle import ReleaseStatus
 from orb.spec import FailureAction, ServiceSpec, UpdateConfig, UpdateOrder
 from orb.work import Report
@@ -128,23 +128,19 @@ def test_an_undo_of_one_service_leaves_others_their_restored_secret(*, is_shared
     assert (served(toy), toy.release()) == ([4, 5], (5, ReleaseStatus.DONE, ""))
 
 
-@pytest.mark.parametrize(
-    ("delay_ms", "serving", "status"),
-    [(0, [1, 1], ReleaseStatus.PAUSED), (30_000, [1], ReleaseStatus.FAILED)],
-)
-def test_the_former_secret_returns_if_all_its_tasks_were_replaced_before_the_first_crash(
-    delay_ms: Millis, serving: list[int], status: ReleaseStatus
-) -> None:
-    def crashes(task: Task) -> Report | None:
-        is_due = task.revision == 2 and toy.now - task.created_at >= 12_000
-        return failed(task) if is_due else None
+@pytest.mark.parametrize("replicas", [1, 3])
+def test_a_single_crash_after_the_old_tasks_have_gone_keeps_the_new_secret(replicas: int) -> None:
+    def crashes_once(task: Task) -> Report | None:
+        if crashed or task.revision != 2 or toy.now - task.created_at < 12_000:
+            return None
+        crashed.append(task)
+        return failed(task)
 
-    toy = Toy(behaviour=crashes)
-    set_secret(toy, b"good")
-    spec = replace(with_secret(UpdateOrder.START_FIRST), replicas=2)
-    spec = replace(spec, update=UpdateConfig(delay_ms=delay_ms))
+    toy, crashed = Toy(behaviour=crashes_once), list[Task]()
+    set_secret(toy, b"leaked")
+    spec = replace(with_secret(UpdateOrder.START_FIRST), replicas=replicas)
     toy.do(ApplyApp(environment="default", spec=an_app_with_files(spec, external=("pass",))))
     toy.run(60, 10_000)
-    set_secret(toy, b"bad")
-    toy.run(60, 2_000)
-    assert ([one for one in served(toy) if one == 1], toy.release()[1]) == (serving, status)
+    set_secret(toy, b"new")
+    toy.run(90, 2_000)
+    assert (len(crashed), served(toy), toy.release()[1]) == (1, [2] * replicas, ReleaseStatus.DONE)
