@@ -74,7 +74,9 @@ def has_quit(survey: Survey, place: Place) -> bool:
 
 def has_done_its_work(survey: Survey, place: Place) -> bool:
     """Whether the newest revision has completed here, and its exit code 0 was no failure."""
-    return has_completed(place, survey.now) and not has_quit(survey, place)
+    if place.last is None or not has_completed(place, survey.now):
+        return False
+    return not (has_failed(place, place.last) or has_quit(survey, place))
 
 
 def joins_failed(survey: Survey, release: Release, place: Place) -> bool:
@@ -178,6 +180,7 @@ def failed_at_first(survey: Survey, release: Release, place: Place) -> bool:
     return (
         is_early
         and not (place.last and place.last.abandoned)  # its version is not at fault
+        and not has_completed(place, survey.now)  # the release would recover at once
         and not was_added(release, place)
         and survey.keeps(place.service, place.replica)
         and _has_tried_enough(survey, release, place)

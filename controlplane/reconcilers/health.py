@@ -13,7 +13,7 @@ from controlplane.reconcilers.steps import newest_ready, settling_ms, size
 from controlplane.reconcilers.survey import Survey
 from controlplane.scheduler.preempt import why_displaced
 from controlplane.state.kept_databases import is_kept, why_kept
-from controlplane.state.last_tasks import has_completed_work
+from controlplane.state.last_tasks import is_good_end
 from controlplane.state.shares import is_in_steps
 from controlplane.state.tables import Service, Task
 from orb.ids import Millis
@@ -94,7 +94,7 @@ def _reasons(survey: Survey, place: Place) -> Iterator[str]:
         where = "" if last is None or last.node is None else f", last on {last.node}"
         yield f"{name} failed {len(recent)} times{where}{said}"
     is_at_its_end = last is not None and not place.wanted and is_over(place, survey.now)
-    if is_at_its_end and last is not None and not has_completed_work(place.service.spec, last):
+    if is_at_its_end and last is not None and not is_good_end(place.service.spec, last):
         yield f"{name} failed, and its restart policy allows no further attempt{said}"
     if (stop := awaited_stop(survey, place)) is not None and _is_overdue(survey, stop[0]):
         yield f"{stop[1]}, which is overdue"

@@ -11,7 +11,7 @@ from controlplane.reconcilers.replica_tasks import (
     stops_first,
 )
 from controlplane.reconcilers.survey import Survey
-from controlplane.state.last_tasks import has_completed_work
+from controlplane.state.last_tasks import is_good_end
 from controlplane.state.tables import Service
 from orb.ids import ReplicaKey
 
@@ -52,7 +52,7 @@ def _of_a_place(survey: Survey, service: Service, place: Place) -> Next:
     if not survey.keeps(service, place.replica):
         return NOTHING if place.stopping else Next("it is no longer needed")
     if place.last is not None and is_over(place, survey.now):
-        is_done = has_completed_work(service.spec, place.last)
+        is_done = is_good_end(service.spec, place.last)
         return Next(
             "it has completed" if is_done else "its restart policy allows no further attempt"
         )

@@ -47,7 +47,7 @@ from controlplane.state.commands import RollBack, SetReleaseStatus
 from controlplane.state.counts import introduced_by
 from controlplane.state.former_revisions import last_done
 from controlplane.state.kept_databases import serves_without_agent
-from controlplane.state.last_tasks import has_completed_work
+from controlplane.state.last_tasks import is_good_end
 from controlplane.state.releases import ENDS_STEPS_RULES
 from controlplane.state.restored import is_restored
 from controlplane.state.shares import is_in_steps, steps_of, weight_of, weights
@@ -274,7 +274,7 @@ def is_settled(survey: Survey, place: Place) -> bool:
         is_at_fault = has_quit(survey, place) and survey.status_for(service) != ReleaseStatus.DONE
         is_done = is_over(place, survey.now) and not is_at_fault
         return not survey.may_start(service, place.replica) or (
-            is_done and place.last is not None and has_completed_work(service.spec, place.last)
+            is_done and place.last is not None and is_good_end(service.spec, place.last)
         )
     if not survey.may_start(service, place.replica):
         return True  # it is updated when its node takes tasks again

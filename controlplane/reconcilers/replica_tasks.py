@@ -17,6 +17,7 @@ from controlplane.state.last_tasks import (
     ended_by_itself,
     has_completed_work,
     is_final,
+    is_good_end,
     not_run_on,
     only_asked,
     runs_once,
@@ -182,7 +183,7 @@ def has_completed(place: Place, now: Millis) -> bool:
         return False
     if not (came_since(service, last, now) or last.since >= service.since):
         return False
-    return has_completed_work(service.spec, last) and is_over(place, now)
+    return is_good_end(service.spec, last) and is_over(place, now)
 
 
 def came_since(service: Service, task: Task, now: Millis) -> bool:

@@ -139,6 +139,13 @@ def has_completed_work(spec: ServiceSpec, task: Task) -> bool:
     return has_succeeded(task) and is_meant_to_end(spec, task)
 
 
+def is_good_end(spec: ServiceSpec, task: Task) -> bool:
+    """Whether all is well if no other task follows this one. Work without a port may repeat itself
+    until it has used up `max_attempts`; a server is then down, also after exit code 0."""
+    is_server = bool(spec.task.ports or spec.ingress)
+    return has_completed_work(spec, task) if is_server else has_succeeded(task)
+
+
 def ended_by_itself(task: Task) -> bool:
     """Whether the task ended without a request to stop, and was not lost with its node."""
     return task.desired is Desired.RUN and task.state in {TaskState.STOPPED, TaskState.FAILED}

@@ -21,7 +21,7 @@ from orb.work import Report
 from tests.api.looks import a_look
 from tests.factories import a_service_key
 from tests.reconcilers.rejoin_histories import SHOP
-from tests.reconcilers.settling import failed
+from tests.reconcilers.settling import Toy, failed
 from tests.reconcilers.test_rollback_with_dependencies import MIGRATE, Shop, server
 
 ON_FAILURE = RestartPolicy(condition=RestartCondition.ON_FAILURE)
@@ -235,3 +235,22 @@ def test_status_does_not_name_a_server_whose_old_tasks_still_run():
 def test_status_does_not_name_a_service_without_a_policy_that_has_finished():
     shop = Quitting().apply(replace(web("quits", RestartPolicy(), ports=()), may_finish=True))
     assert (problems(shop), shop.toy.living()) == ((), [])
+
+
+@pytest.mark.parametrize("lives_ms", [0, 15_000])
+def test_work_without_a_port_may_use_up_its_attempts_with_exit_code_0(lives_ms):
+    def exits(task):
+        is_due = task.replica.service == "web" and toy.now - task.created_at >= lives_ms
+        return Report(task=task.id, state=TaskState.STOPPED, exit_code=0) if is_due else None
+
+    toy = Toy(nodes=1, behaviour=exits)
+    work = web("1", ONCE_MORE, ports=())
+    toy.apply_app(work, server("api::1", "1"))
+    toy.run(90, 3_000)
+    survey = replace(a_look(toy.state), now=toy.now).survey
+    assert health_of(survey, toy.state.services[a_service_key()]) == (Health.HEALTHY, "")
+    assert what_next(survey, max(toy.state.replicas)) == "it has completed"
+    assert (toy.release(), toy.log.count("RollBack")) == ((1, ReleaseStatus.DONE, ""), 0)
+    toy.apply_app(work, server("api::1", "2"))
+    toy.run(90, 10_000)
+    assert toy.release() == (2, ReleaseStatus.DONE, "")
