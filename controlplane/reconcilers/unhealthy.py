@@ -108,12 +108,21 @@ def _would_be_replaced(state: State, service: Service, task: Task) -> bool:
 
 def _would_waste_attempts(state: State, service: Service) -> bool:
     """Whether its attempts never return, and a service that it requires is down. Other likely
-    causes may themselves wait for this service."""
+    causes may themselves wait for this service. Work that it awaits, and services without replicas,
+    are not expected to run."""
     policy, app = service.spec.restart, service.key.owner
     if not policy.attempts_max or policy.window_ms:
         return False
-    required = (ServiceKey(*app, one.service) for one in service.spec.depends_on if one.required)
-    return any(_has_no_healthy(state, key) for key in required)
+    required = (
+        state.services.get(ServiceKey(*app, one.service))
+        for one in service.spec.depends_on
+        if one.required and one.condition is not Condition.COMPLETED
+    )
+    return any(
+        _has_no_healthy(state, one.key)
+        for one in filter(None, required)
+        if one.spec.replicas or one.spec.is_global
+    )
 
 
 def _prepares_data(state: State, service: Service, task: Task, failing_ms: Millis) -> bool:
@@ -274,8 +283,8 @@ def _is_recent_replacement(task: Task, now: Millis) -> bool:
 
 def _has_lost_a_replica(state: State, service: Service, failing_since: Millis, now: Millis) -> bool:
     """Whether a replica is between two attempts, or has had its last one, and only fails since this
-    failure or just before. The successor of another might fail too. If further attempts follow, an
-    older one counts only while a likely cause lasts."""
+    failure or just before. The successor of another might fail too. An older attempt counts only
+    while a likely cause lasts, unless it was the last one and began since this failure."""
     began = failing_since - PAUSE_MS
     for replica in state.replicas_in(service.key):
         tasks = state.tasks_in(replica.key)
@@ -288,11 +297,8 @@ def _has_lost_a_replica(state: State, service: Service, failing_since: Millis, n
         if any(began - TRIAL_MS < at <= began for at in replica.failures):
             continue  # it has a cause of its own
         is_recent = 0 <= now - last.since < TRIAL_MS
-        if (
-            is_recent
-            or gets_no_next_task(state, service, replica.key)
-            or likely_causes(state, service)
-        ):
+        has_given_up = last.created_at > began and gets_no_next_task(state, service, replica.key)
+        if is_recent or has_given_up or likely_causes(state, service):
             return True
     return False
 

@@ -5,11 +5,12 @@ from dataclasses import replace
 import pytest
 
 from controlplane.dispatcher.unhealthy import Unhealthy
-from controlplane.state.commands import ReportTasks
+from controlplane.state.commands import ReportTasks, RestartServices
 from orb.lifecycle import TaskState
-from orb.spec import Dependency, RestartCondition, RestartPolicy
+from orb.spec import Condition, Dependency, RestartCondition, RestartPolicy
 from orb.work import Report
 from tests.factories import a_service_spec, a_task_spec
+from tests.reconcilers.rejoin_histories import SHOP
 from tests.reconcilers.settling import Toy, failed
 from tests.reconcilers.test_failed_moves import (
     ALWAYS,
@@ -72,3 +73,50 @@ def test_no_attempt_is_used_while_a_required_service_is_down(replicas):
 )
 def test_the_only_replica_is_tried_if_attempts_return_or_it_may_work_alone(restart, need):
     assert survivors(restart, 1, needs=(need,)) == 0
+
+
+def is_cured(toy, replica):
+    """Whether the hung *replica* serves again after ten minutes."""
+    (hung,) = (one for one in toy.state.tasks.values() if one.replica.name == replica)
+    report = Report(task=hung.id, state=TaskState.RUNNING, unhealthy=True)
+    toy.do(ReportTasks(node=hung.node, reports=(report,)))
+    unhealthy = Unhealthy(toy.state, lambda _: None)
+    unhealthy.heard([report], toy.now)
+    toy.behaviour = behaviour({hung.id}, unhealthy, toy.behaviour)
+    for _ in range(20):
+        unhealthy.look(toy.now)
+        toy.run(30, 30_000)
+    return any(one.wanted and one.ready for one in toy.state.tasks_in(hung.replica))
+
+
+def server(restart, replicas, *needs):
+    task = a_task_spec(ports=PORTS)
+    return a_service_spec(replicas=replicas, restart=restart, task=task, depends_on=needs)
+
+
+def test_a_required_service_without_replicas_keeps_no_hung_replica():
+    toy = Toy(nodes=1)
+    toy.apply_app(server(THREE_TIMES, 1, DB), a_service_spec("db", replicas=0))
+    toy.run(60, 20_000)
+    assert is_cured(toy, "web/1")
+
+
+def test_a_migration_that_has_failed_since_keeps_no_hung_replica():
+    toy, need = Toy(nodes=1), Dependency(service="migrate", condition=Condition.COMPLETED)
+    migrate = a_service_spec("migrate", replicas=1, restart=ON_FAILURE)
+    toy.apply_app(server(THREE_TIMES, 1, need), migrate)
+    toy.behaviour = lambda task: exits(task) if task.replica.service == "migrate" else None
+    toy.run(60, 20_000)
+    toy.behaviour = lambda task: crashes(task) if task.replica.service == "migrate" else None
+    toy.do(RestartServices(app=SHOP, services=("migrate",)))
+    toy.run(120, 20_000)
+    assert is_cured(toy, "web/1")
+
+
+def test_a_replica_that_ends_without_another_attempt_keeps_no_hung_one():
+    toy = Toy(nodes=1)
+    toy.apply_app(server(ON_FAILURE, 2))
+    toy.run(600, 60_000)
+    toy.behaviour = lambda task: exits(task) if task.replica.number == 1 else None
+    toy.settle()
+    assert is_cured(toy, "web/2")
