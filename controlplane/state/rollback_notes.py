@@ -5,7 +5,7 @@ from typing import Final
 
 from controlplane.state import counts, diffs
 from controlplane.state.former_revisions import data_of, is_off
-from controlplane.state.last_tasks import has_completed_work
+from controlplane.state.last_tasks import is_good_end
 from controlplane.state.removed_work import NAMES_MAX, would_repeat
 from controlplane.state.restored import at_risk, good_before
 from controlplane.state.tables import Release, State, Task
@@ -132,9 +132,11 @@ def _serves(state: State, app: AppKey, name: str) -> bool:
 def _is_down(state: State, app: AppKey, name: str) -> bool:
     """Whether the service should have replicas, and none is ready or has completed."""
     service = state.services.get(ServiceKey(*app, name))
-    if service is None or is_off(service.spec) or _serves(state, app, name):
+    if service is None or _serves(state, app, name):
         return False
-    return not any(has_completed_work(service.spec, task) for task in _tasks(state, service.key))
+    if not (service.spec.replicas or service.spec.is_global):
+        return False  # a person or autoscaling has stopped it
+    return not any(is_good_end(service.spec, task) for task in _tasks(state, service.key))
 
 
 def _tasks(state: State, key: ServiceKey) -> Iterator[Task]:

@@ -6,7 +6,9 @@ import pytest
 
 from controlplane.api.look import Filter
 from controlplane.api.rollouts import under_way
+from controlplane.state.choices import ChooseReplicas
 from controlplane.state.commands import ScaleService, UndoRelease
+from orb.autoscale import Autoscale
 from orb.ids import ServiceKey
 from orb.lifecycle import Availability, ReleaseStatus, TaskState
 from orb.spec import Dependency, RestartCondition
@@ -162,4 +164,11 @@ def test_a_scale_warns_if_the_successor_has_failed_after_its_release(needs, coun
 def test_a_scale_does_not_warn_of_completed_work_or_services_that_are_off():
     shop = Shop().apply(server("blue::2", "1"), job("seed::1", "1"), server("green::2", "1"))
     shop.toy.do(ScaleService(service=ServiceKey(*SHOP, "green"), replicas=0))
+    assert scale_blue(shop.play(["wait"]), 0) == []
+
+
+def test_a_scale_does_not_warn_of_a_service_that_autoscaling_has_stopped():
+    green = replace(server("green::1", "1"), autoscale=Autoscale(least=0, most=2, requests=10))
+    shop = Shop().apply(server("blue::2", "1"), green)
+    shop.toy.do(ChooseReplicas(service=ServiceKey(*SHOP, "green"), old=1, new=0, metric="requests"))
     assert scale_blue(shop.play(["wait"]), 0) == []
