@@ -103,13 +103,13 @@ class Stalling(Engine):
         """Its answer is stuck."""
 
 
-def test_a_test_that_has_succeeded_does_not_fail_because_its_output_is_late() -> None:
+def test_a_test_that_has_ended_with_0_succeeds_although_its_output_is_late() -> None:
+    """A child that keeps the output open causes this at each test."""
+
     async def answer() -> tuple[bool, str]:
         return await answered(Stalling(0, 0.01))
 
-    with pytest.raises(RuntimeFailure, match="is late") as caught:
-        run(answer())
-    assert caught.value.temporary
+    assert run(answer()) == (True, "")
 
 
 class Refusing(Engine):

@@ -22,7 +22,6 @@ QUICK_SECONDS: Final = 0.2
 """Most tests have ended by then, and the engine need not be asked whether they have begun."""
 SERVER_ERROR: Final = 500
 PAUSED: Final = "its container is paused"
-LATE: Final = "the Docker Engine is late with the output of its health check"
 
 _T = TypeVar("_T")
 
@@ -79,7 +78,7 @@ async def answer_of(running: Command, timeout_ms: Millis) -> tuple[bool, str]:
         await run_until_first_ends(_read(running, answers), _time_out(running, timeout_ms))
         if not answers:
             if not await of_engine(running.is_running()) and not await of_engine(running.wait()):
-                raise RuntimeFailure(LATE, temporary=True)
+                return True, ""  # a slow engine or a child keeps the output open
             await running.check_containerd()
             return False, f"no answer within {timeout_ms / 1000:g} s"
         code = await of_engine(running.wait())
