@@ -9,8 +9,9 @@ import pytest
 
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.body import LABEL_PRE_STOP
-from agent.runtime.containers.hooks import before_stop, stop
+from agent.runtime.containers.hooks import after_start, before_stop, stop
 from agent.runtime.processes.plan import user_of
+from orb.container import Hook
 from orb.ids import Millis
 from tests.virtual_time import run
 
@@ -115,6 +116,38 @@ def test_calls_that_are_cut_neither_skip_nor_repeat_a_step_of_the_stop(
     run(stop(cast("Any", engine), {"Id": "c1", "Labels": labels}, "SIGTERM", Millis(10_000)))
 
     assert (engine.ran, engine.sent) == (ran, [(signal_at, "SIGTERM")])
+
+
+class WithoutContainerd(Cutting):
+    """It cannot reach containerd in the first second, and so does not start the first command."""
+
+    def __init__(self) -> None:
+        super().__init__("", range(0))
+
+    def exec_inspect(self, _: str) -> dict[str, Any]:
+        code = 126 if len(self.ran) == 1 else 0
+        return {"Running": False, "ExitCode": code, "Pid": 0, "ContainerID": "c1"}
+
+    def top(self, *_: str) -> None:
+        if asyncio.get_running_loop().time() < 1:
+            raise RuntimeFailure("connection refused", status=503)
+
+    def inspect_container(self, _: str) -> dict[str, Any]:
+        return {"State": {"Running": True, "Paused": False}}
+
+
+def test_a_pre_stop_command_that_containerd_has_missed_runs_again() -> None:
+    engine = WithoutContainerd()
+
+    run(before_stop(cast("Any", engine), "c1", {LABEL_PRE_STOP: '[{"command": ["flush"]}]'}))
+
+    assert engine.ran == ["flush", "flush"]
+
+
+def test_a_post_start_command_that_containerd_has_missed_does_not_fail_the_task() -> None:
+    with pytest.raises(RuntimeFailure, match="cannot reach containerd") as caught:
+        run(after_start(cast("Any", WithoutContainerd()), "c1", (Hook(command=("warm",)),)))
+    assert caught.value.temporary
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root may choose the user of a process")

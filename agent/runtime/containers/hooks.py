@@ -179,7 +179,8 @@ async def _run(engine: Engine, container: str, hook: Hook) -> tuple[int, str]:
 
     try:
         await run_until_first_ends(read(), running.until_end_is_missed())
-        return await _repeated(running.wait), said.decode(errors="replace").strip()
+        await _repeated(running.is_running)  # not `wait`: it must see that containerd is away
+        return await running.wait(), said.decode(errors="replace").strip()
     except RuntimeFailure as failure:
         if failure.temporary or not await _runs(engine, container):
             raise

@@ -110,7 +110,7 @@ class Command:
 
     async def wait(self) -> int:
         """The exit code; call it after the output has ended. Raises RuntimeFailure."""
-        inspected = await self._inspect()
+        inspected = self._known if self._has_ended() else await self._inspect()
         code = inspected.get("ExitCode")
         if code is None:
             raise RuntimeFailure("the command did not end with an exit code")
