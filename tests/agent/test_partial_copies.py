@@ -29,11 +29,14 @@ class Filling:
         folder.mkdir()
         self.folder, self.error, self.files = folder, error, ["first"]
         self.volume = {"Driver": "local", "Mountpoint": str(folder), "Options": None}
-        self.users: list[object] = []
+        self.users: list[str] = []
+        """The states of the containers that have the volume."""
         self.connect = AsyncMock()
 
-    async def read(self, _call: object, _name: str = "", filters: object = None) -> object:
-        return self.users if filters == {"volume": NAME} else self.volume
+    async def read(self, _call: object, _name: str = "", filters: Any = None) -> object:
+        if filters and filters["volume"] == NAME:
+            return [one for one in self.users if one in filters.get("status", ["running"])]
+        return self.volume
 
     async def change(self, *_: object) -> Any:
         for file in self.files:
@@ -96,7 +99,7 @@ def test_tasks_start_once_the_folder_is_empty_or_the_note_is_gone(
         lambda engine: engine.files.clear(),
         lambda engine: setattr(engine, "error", "cannot mount another volume"),
         lambda engine: engine.volume.update(Mountpoint="/nowhere"),
-        lambda engine: engine.users.append({"Id": "database"}),
+        lambda engine: engine.users.append("running"),
     ],
     ids=["it had data", "nothing was copied", "another error", "the folder is not seen", "in use"],
 )
@@ -184,3 +187,17 @@ def test_files_of_a_task_that_went_ahead_do_not_count_as_a_part_of_a_copy(tmp_pa
     tasks = task(1, DATA, SHARE), task(2, DATA), task(3, DATA, SHARE)
 
     assert [asyncio.run(attempt(agent, one)) for one in tasks] == ["no answer", *["created"] * 2]
+
+
+@pytest.mark.parametrize("state", ["created", "running", "paused", "exited"])
+def test_files_of_an_earlier_container_do_not_count_as_a_part_of_a_copy(
+    tmp_path: Path, state: str
+) -> None:
+    """The next creation may come weeks later, when an update has stopped that container."""
+    engine = Crashing(tmp_path / "volume")
+    engine.users = [state]
+    asyncio.run(attempt(an_agent(engine, tmp_path), task(1, DATA)))
+
+    engine.users = ["exited"]
+
+    assert of_new_agent(engine) == (waits(tmp_path) if state == "exited" else "created")

@@ -46,7 +46,7 @@ class _Creation:
     fills: frozenset[str]
     may_hang_on: frozenset[str]
     empty: Folders = field(default_factory=dict)
-    """Those that were empty before, and that no other task gets until this creation is over."""
+    """Those that were empty before, and that no other task has until this creation is over."""
 
     def delays(self, other: "_Creation") -> bool:
         """Whether the other must wait. It never waits for a file server that it does not use."""
@@ -90,7 +90,7 @@ class Creations:
         try:
             async with self._copies.guard(assignment.spec.container.mounts, volumes) as empty:
                 held = {key: one for key, one in empty.items() if ours.may_hang_on <= {key}}
-                self._awaited[name] = ours = replace(ours, empty=held)
+                self._awaited[name] = ours = replace(ours, empty=await self._copies.unused(held))
                 self._save()
                 with self._noting_silence(name, ours):
                     return await self._request(assignment, body, name)

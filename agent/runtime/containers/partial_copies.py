@@ -55,11 +55,20 @@ class PartialCopies:
                 if await _has_files(Path(folder)) and not await self._is_used(name):
                     self._save(self._notes / name)
 
-    async def _is_used(self, name: str) -> bool:
+    async def unused(self, empty: Folders) -> Folders:
+        """Those of the volumes that no existing container may write to, now or after its start."""
+        return {
+            name: folder
+            for name, folder in empty.items()
+            if not await self._is_used(name, status=["created", "running", "paused"])
+        }
+
+    async def _is_used(self, name: str, **filters: list[str]) -> bool:
         """Whether a container runs on the volume: the new files may be its data."""
         with suppress(RuntimeFailure):
             api = await self._engine.connect()
-            return bool(await self._engine.read(api.containers, filters={"volume": name}))
+            found = await self._engine.read(api.containers, filters={"volume": name, **filters})
+            return bool(found)
         return False
 
     async def _to_fill(self, mounts: Iterable[Mount], names: OwnVolumes) -> Folders:
