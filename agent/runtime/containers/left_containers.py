@@ -1,8 +1,11 @@
-"""Judges a container that a call without an answer has left, before its task uses it."""
+"""Judges a container that a call without an answer has left, before its task uses it or ends."""
 
 from collections.abc import Mapping
 from typing import Any
 
+import docker.errors
+
+from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.engine import Engine
 from agent.runtime.docker_endpoints import networks_of
 
@@ -25,3 +28,20 @@ async def has_started(engine: Engine, identity: str) -> bool:
     api = await engine.connect()
     inspected = await engine.read(api.inspect_container, identity)
     return bool(inspected["State"]["Status"] != "created")
+
+
+async def has_late_start(engine: Engine, listed: Mapping[str, Any]) -> bool:
+    """Whether a container that is listed as `created` must be stopped, because the next task may
+    get its data. Raises RuntimeFailure(temporary=True) while its start may be under way. One that
+    writes to no mount is not waited for: its start may hang for good."""
+    if not any(mount.get("RW") for mount in listed.get("Mounts") or ()):
+        return False
+    try:
+        return await has_started(engine, listed["Id"])
+    except docker.errors.NotFound:
+        return False
+    except RuntimeFailure as failure:
+        if not failure.temporary:
+            return False
+        why = f"its container may still start and write to its data: {failure}"
+        raise RuntimeFailure(why, temporary=True) from failure

@@ -27,6 +27,7 @@ from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.frozen_starts import end_frozen_starts
 from agent.runtime.containers.hooks import DEFAULT_SIGNAL, KILL, own_signal, send, stop
 from agent.runtime.containers.images import Images
+from agent.runtime.containers.left_containers import has_late_start
 from agent.runtime.containers.observed import addresses_of
 from agent.runtime.names import Caller, MachineDns, Resolver, Resolving, no_resolver, search_domains
 from agent.runtime.zones import Zones
@@ -147,7 +148,9 @@ class TaskContainers:
 
     async def _stop(self, task: TaskId, signal: str, grace_ms: Millis) -> None:
         found = await self.find(task)
-        if found is not None and found["State"] not in {*ENDED, "created"}:
+        if found is None or found["State"] in ENDED:
+            return
+        if found["State"] != "created" or await has_late_start(self._engine, found):
             signal = signal or await own_signal(self._engine, self._images, found)
             await stop(self._engine, found, signal, grace_ms)
 

@@ -1,0 +1,57 @@
+"""A task is stopped while the engine still works on a start whose call has timed out."""
+
+from typing import Any
+
+import docker.errors
+import pytest
+
+from agent.runtime.base import RuntimeFailure
+from agent.runtime.containers.images import Images
+from agent.runtime.containers.tasks import TaskContainers
+from orb.ids import Millis, TaskId
+from tests.agent.test_docker_tasks import OWNER, Listing, listed
+from tests.virtual_time import run
+
+SILENCE = RuntimeFailure("no answer", temporary=True)
+
+
+class Starting(Listing):
+    """It lists the container as created. An inspection gives this *answer*, a state or an error."""
+
+    def __init__(self, answer: str | Exception, *, writes: bool) -> None:
+        super().__init__({**listed("task", 10, state="created"), "Mounts": [{"RW": writes}]})
+        self.answer = answer
+
+    def inspect(self, _identity: str) -> Any:
+        if isinstance(self.answer, Exception):
+            raise self.answer
+        is_running = self.answer == "running" and not self.killed
+        return {"State": {"Status": self.answer, "Running": is_running}}
+
+
+def signals(answer: str | Exception, *, writes: bool = True) -> list[str]:
+    engine = Starting(answer, writes=writes)
+    run(TaskContainers(engine, OWNER, Images(engine)).stop(TaskId(1), "SIGTERM", Millis(1_000)))
+    return [signal for _, signal in engine.killed]
+
+
+def test_the_program_is_stopped_once_it_has_started() -> None:
+    assert signals("running") == ["SIGTERM"]
+
+
+def test_the_stop_is_not_over_while_the_start_may_still_succeed() -> None:
+    with pytest.raises(RuntimeFailure, match="may still start") as caught:
+        signals(SILENCE)
+    assert caught.value.temporary
+
+
+def test_a_task_that_writes_to_no_mount_is_not_waited_for() -> None:
+    assert signals(SILENCE, writes=False) == []
+
+
+@pytest.mark.parametrize(
+    "answer",
+    ["created", docker.errors.NotFound("no such container"), RuntimeFailure("broken", status=500)],
+)
+def test_a_container_that_does_not_start_needs_no_signal(answer: str | Exception) -> None:
+    assert signals(answer) == []
