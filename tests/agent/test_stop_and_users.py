@@ -118,6 +118,23 @@ def test_calls_that_are_cut_neither_skip_nor_repeat_a_step_of_the_stop(
     assert (engine.ran, engine.sent) == (ran, [(signal_at, "SIGTERM")])
 
 
+def test_one_answer_about_its_end_keeps_a_command_from_running_again() -> None:
+    class Flaky(Cutting):
+        asked = 0
+
+        def exec_inspect(self, _: str) -> dict[str, Any]:
+            self.asked += 1
+            if self.asked % 2 == 0:
+                raise RuntimeFailure("no answer", temporary=True)
+            return super().exec_inspect(_)
+
+    engine = Flaky("", range(0))
+
+    run(before_stop(cast("Any", engine), "c1", {LABEL_PRE_STOP: '[{"command": ["flush"]}]'}))
+
+    assert engine.ran == ["flush"]
+
+
 class WithoutContainerd(Cutting):
     """It cannot reach containerd in the first second, and so does not start the first command."""
 
