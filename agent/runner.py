@@ -83,10 +83,10 @@ class Runner:
     def take_over(self, seen: Running) -> None:
         """Take over an existing container after a restart of the agent, and maybe of the
         machine."""
-        self._container = seen
+        self._container, self._prepared = seen, True
         self._has_ended_unobserved = seen.started and not seen.running
-        self._prepared = True
-        self._is_half_started = self._report.state is TaskState.STARTING
+        may_start_late = self._report.state is TaskState.STOPPING and not seen.started
+        self._is_half_started = self._report.state is TaskState.STARTING or may_start_late
         has_hooks = bool(self._assignment.spec.container.post_start)
         if self._is_half_started and has_hooks and seen.exit_code == 0 and seen.stopped is False:
             self._condemned = ENDED_IN_START

@@ -1,16 +1,24 @@
 """A task is stopped while the engine still works on a start whose call has timed out."""
 
+import asyncio
+from collections.abc import Sequence
+from dataclasses import replace
 from typing import Any
 
 import docker.errors
 import pytest
 
-from agent.runtime.base import RuntimeFailure
+from agent.runtime.base import Running, RuntimeFailure
 from agent.runtime.containers.images import Images
 from agent.runtime.containers.tasks import TaskContainers
+from agent.runtime.fake import FakeRuntime
 from orb.ids import Millis, TaskId
+from orb.lifecycle import TaskState
+from orb.work import Assignment
+from tests.agent.builders import an_assignment
 from tests.agent.test_docker_tasks import OWNER, Listing, listed
-from tests.virtual_time import run
+from tests.agent.test_worker import Bench, stopped
+from tests.virtual_time import LoopClock, run
 
 SILENCE = RuntimeFailure("no answer", temporary=True)
 
@@ -55,3 +63,45 @@ def test_a_task_that_writes_to_no_mount_is_not_waited_for() -> None:
 )
 def test_a_container_that_does_not_start_needs_no_signal(answer: str | Exception) -> None:
     assert signals(answer) == []
+
+
+class Slow(FakeRuntime):
+    """While it `is_starting`, it lists the container as created, and answers no start or stop."""
+
+    is_starting = True
+
+    async def start(self, assignment: Assignment) -> Running:
+        await super().start(assignment)
+        raise SILENCE
+
+    async def stop(self, task: TaskId, signal: str, grace_ms: Millis) -> None:
+        if self.is_starting:
+            raise SILENCE
+        await super().stop(task, signal, grace_ms)
+
+    async def list(self) -> Sequence[Running]:
+        found = await super().list()
+        if self.is_starting:
+            return [replace(one, started=False, running=False) for one in found]
+        return found
+
+
+def test_the_next_agent_goes_on_waiting_for_the_start() -> None:
+    async def main() -> None:
+        runtime = Slow(LoopClock())
+        first = Bench(runtime)
+        async with first.working() as worker:
+            worker.take([an_assignment(1)])
+            await asyncio.sleep(1)
+            worker.take([stopped(an_assignment(1))])
+            await asyncio.sleep(30)
+        second = Bench(runtime, first.store)
+        async with second.working():
+            await asyncio.sleep(30)
+            assert second.reporter.last(1).state is TaskState.STOPPING
+            runtime.is_starting = False
+            await asyncio.sleep(60)
+            assert second.reporter.last(1).state is TaskState.STOPPED
+            assert await second.here() == [(1, False)]
+
+    run(main())
