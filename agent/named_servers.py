@@ -1,10 +1,12 @@
 """Finds out which of the addresses that servers name can be reached from this machine.
 
 Behind a load balancer or NAT they lead nowhere. A session would wait 4 s for each of them, and the
-node would be down before it has found a new leader at its configured address.
+node would be down before it has found a new leader at its configured address. The same holds for
+servers whose machines are off.
 """
 
 import asyncio
+import math
 import socket
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from contextlib import suppress
@@ -12,6 +14,7 @@ from functools import partial
 from typing import Final
 
 from agent.runtime.lookups import Lookups
+from orb.concurrency import run_until_first_ends
 
 PROBE_SECONDS: Final = 4.0
 """The timeout of a probe; a session waits as long for its connection."""
@@ -73,7 +76,7 @@ async def _accepts(family: int, target: tuple[object, ...]) -> bool:
 
 
 class NamedServers:
-    """The results of probes. The *configured* addresses need none."""
+    """The results of probes. The *configured* addresses need none before an attempt."""
 
     def __init__(self, configured: Collection[str], probe: Probe) -> None:
         self._configured, self._probe = configured, probe
@@ -94,6 +97,21 @@ class NamedServers:
                 if await result:
                     break
         return [address for address in addresses if self._is_reachable(address)]
+
+    async def first_to_accept(self, addresses: Sequence[str], seconds: float) -> str:
+        """Probe them every HEAD_START_SECONDS until one accepts; empty if none does in time."""
+        found: list[str] = []
+
+        async def probe(address: str) -> None:
+            if not await self._probe(address):
+                await asyncio.Event().wait()
+            found.append(address)
+
+        for _ in range(math.ceil(seconds / HEAD_START_SECONDS)):
+            await run_until_first_ends(asyncio.sleep(HEAD_START_SECONDS), *map(probe, addresses))
+            if found:
+                return found[0]
+        return ""
 
     def doubt(self, address: str) -> None:
         """Probe an address again before its next use."""

@@ -36,8 +36,11 @@ class Patience:
 
     def seconds_for(self, address: str) -> float:
         """The time limit for the next attempt at this server."""
-        is_leader = address == self._leader or address in self.only_server
-        return self._seconds(address, max(1, self.factor) if is_leader else 1)
+        return self._seconds(address, max(1, self.factor) if self.is_leader(address) else 1)
+
+    def is_leader(self, address: str) -> bool:
+        """Whether this server was named as leader, or is the only one."""
+        return address == self._leader or address in self.only_server
 
     @asynccontextmanager
     async def limit(self, address: str, is_connected: Callable[[], bool]) -> AsyncIterator[None]:

@@ -74,6 +74,8 @@ class Session:
         self._turn = 0
         self._failures = 0
         self._refused = False
+        self._is_off = False
+        """Whether the last attempt got no connection, as to a machine that is off."""
         self._wait_max_ms = RETRY_MAX_MS
         self._patience = Patience()
         self._failed = ""
@@ -90,10 +92,10 @@ class Session:
 
     async def run(self) -> None:
         """Keep a session open until cancelled."""
-        leader, hints = "", 0
+        leader, spare, hints = "", "", 0
         async with asyncio.TaskGroup() as probes:
             while True:
-                address = leader or await self._next_address(probes)
+                address = leader or spare or await self._next_address(probes)
                 leader = await self._run_session(address)
                 if leader and not await self._named.reachable([leader], probes):
                     self._note_detour(address, leader)
@@ -101,7 +103,16 @@ class Session:
                 hints = hints + 1 if leader else 0
                 if not leader or hints > HINTS_FOLLOWED_MAX:
                     leader, hints = "", 0
-                    await self._parts.clock.sleep(self._wait())
+                    spare = await self._pause(may_probe=self._is_off and not spare)
+
+    async def _pause(self, *, may_probe: bool) -> str:
+        """Wait after a failure, or return another server as soon as that accepts connections. With
+        a whole wait for each server that is off, the node would be down before it finds one."""
+        known = dict.fromkeys((*self._addresses, *self._told))
+        if may_probe and (others := [one for one in known if one != self._failed]):
+            return await self._named.first_to_accept(others, self._wait())
+        await self._parts.clock.sleep(self._wait())
+        return ""
 
     async def _next_address(self, probes: asyncio.TaskGroup) -> str:
         """The next server in turn, but not the one that has just failed if there are others."""
@@ -129,7 +140,7 @@ class Session:
     async def _run_session(self, address: str) -> str:
         """Run one session. Returns the address to try at once, such as that of the leader."""
         link, begun = None, self._parts.clock.monotonic()
-        self._refused = False
+        self._refused = self._is_off = False
         try:
             link = self._parts.dial(address)
             await self._exchange(link, address)
@@ -163,6 +174,8 @@ class Session:
         if is_hint or (link is not None and link.fall_back()):
             return broken.leader if is_hint else address
         self._refused = broken.refused
+        if link is not None and not (self.server or broken.refused or link.is_connected()):
+            self._is_off = not self._patience.is_leader(address)  # that one may only be busy
         if broken.leader not in {"", address} and not is_after_timeout:
             self._retry_soon()  # the server that failed last may have been elected since
         self._note_failure(address, str(broken))

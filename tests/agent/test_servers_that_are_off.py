@@ -1,0 +1,131 @@
+"""Servers whose machines are off do not keep an agent from the leader until its node is down."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import replace
+
+import pytest
+
+from agent.link import KEEPALIVE_ANSWER_MS, LinkBroken
+from agent.named_servers import PROBE_SECONDS
+from agent.session import Session
+from controlplane.reconcilers.silent_nodes import DOWN_AFTER_MS, RECONNECT_MS
+from orb.v1 import agent_pb2 as pb
+from tests.agent.fake_link import FakeLink
+from tests.agent.test_session import Bench
+from tests.virtual_time import run
+
+CONNECT_SECONDS = KEEPALIVE_ANSWER_MS / 1000
+"""gRPC gives up after this time."""
+DOWN_SECONDS = (RECONNECT_MS + DOWN_AFTER_MS) / 1000
+"""The time that a new leader gives each node."""
+
+
+class Site:
+    """Servers named 0, 1 and so on. A letter gives the state of each: it leads (L), follows (f),
+    refuses connections (r), refuses the certificate (c), or its machine is off (-)."""
+
+    def __init__(self, states: str, configured: Sequence[str]) -> None:
+        self.states, self.members = states, [str(number) for number in range(len(states))]
+        bench = Bench(*configured)
+        self.servers = bench.servers
+        parts = replace(bench.session._parts, dial=self.dial, probe=self.probe)
+        self.session = Session(parts)
+
+    def dial(self, address: str) -> FakeLink:
+        link, state = self.servers.dial(address), self.states[int(address)]
+        link.connected = state in "Lf"
+        welcome = pb.ServerMessage(welcome=pb.Welcome(servers=self.members))
+        leader = str(self.states.index("L")) if "L" in self.states else ""
+        seconds, answer = {
+            "L": (0, welcome),
+            "f": (0, LinkBroken("not I", leader=leader)),
+            "r": (0, LinkBroken("refused", refused=True)),
+            "c": (0, LinkBroken("closed")),
+            "-": (CONNECT_SECONDS, LinkBroken("no connection")),
+        }[state]
+        asyncio.get_running_loop().call_later(seconds, link.say, answer)
+        return link
+
+    async def probe(self, address: str) -> bool:
+        self.servers.probed.append(address)
+        state = self.states[int(address)]
+        await asyncio.sleep(PROBE_SECONDS if state == "-" else 0)
+        return state not in "r-"
+
+    def break_session(self) -> None:
+        self.servers.links[-1].say(LinkBroken("gone"))
+
+    def play(self, story: Callable[[], Awaitable[None]]) -> str:
+        """The server of the session at the end of the *story*."""
+
+        async def main() -> str:
+            async with asyncio.TaskGroup() as group:
+                running = group.create_task(self.session.run())
+                await asyncio.sleep(15)
+                await story()
+                server = self.session.server
+                running.cancel()
+            return server
+
+        return run(main())
+
+
+@pytest.mark.parametrize("meanwhile", ["---", "--f", "--r"])
+@pytest.mark.parametrize("outage_s", range(64, 100, 8))
+def test_one_server_is_recovered_and_the_others_stay_off(meanwhile: str, outage_s: int) -> None:
+    site = Site("Lff", "012")
+
+    async def story() -> None:
+        site.states = meanwhile
+        site.break_session()
+        await asyncio.sleep(outage_s)
+        site.states = "--L"
+        await asyncio.sleep(DOWN_SECONDS)
+
+    assert site.play(story) == "2"
+
+
+@pytest.mark.parametrize("outage_s", [2, 20, 40, 60])
+def test_the_successor_of_all_configured_servers_restarts(outage_s: int) -> None:
+    site = Site("fffL", "012")
+    site.members = ["3"]
+
+    async def story() -> None:
+        site.states = "---r"
+        site.break_session()
+        await asyncio.sleep(outage_s)
+        site.states = "---L"
+        await asyncio.sleep(DOWN_SECONDS)
+
+    assert site.play(story) == "3"
+
+
+def test_waits_grow_if_all_servers_refuse_the_certificate() -> None:
+    site = Site("Lff", "012")
+
+    async def story() -> None:
+        site.states = "ccc"
+        site.break_session()
+        await asyncio.sleep(60)
+        site.servers.links.clear()
+        await asyncio.sleep(100)
+
+    site.play(story)
+    assert 30 < len(site.servers.links) < 50
+
+
+@pytest.mark.parametrize("states", ["fff", "rrr", "-ff"])
+def test_no_probe_follows_an_answer_or_a_failure_at_the_leader(states: str) -> None:
+    """Thousands of agents may wait for that one."""
+    site = Site("Lff", "012")
+
+    async def story() -> None:
+        site.states = states
+        if "-" in states:
+            site.servers.answers = dict.fromkeys("12", LinkBroken("not I", leader="0"))
+        site.break_session()
+        site.servers.links[-1].connected = False
+        await asyncio.sleep(60)
+
+    assert (site.play(story), site.servers.probed) == ("", [])
