@@ -257,7 +257,7 @@ def _how_it_is_late(look: Look, place: Place) -> str:
     if not (ready := [task for task in place.wanted if task.ready]):
         return "does not serve again"
     is_old = any(map(look.survey.is_leaving, ready))
-    return "has not moved yet" if is_old else "has not been ready for `monitor` since its move"
+    return "has not moved yet" if is_old else "has not served for long enough since its move"
 
 
 def _restart(look: Look, key: ServiceKey) -> str:
@@ -339,13 +339,16 @@ def _scaling(look: Look, counts: Mapping[ServiceKey, int]) -> str:
 
 
 def _without_node(look: Look, node: Node, movable: Sequence[Task]) -> dict[ReplicaKey, str]:
-    """Why no other node takes replicas. A sidecar that waits for a moving container is left out."""
+    """Why no other node takes replicas. A sidecar is left out if it waits for a container that
+    moves, or that waits for its turn."""
     moving = {one.replica for one in _arrivals(look, node)}
     moving |= {task.replica for task in look.state.tasks_at(node.name) if not task.wanted}
-    waiting = _waiting(look, movable) if movable else ()
+    waiting = dict(_waiting(look, movable)) if movable else {}
+    others = (task.replica for task in movable if task.replica not in waiting)
+    moving |= {key for key in others if sum(one.wanted for one in look.state.tasks_in(key)) == 1}
     return {
         key: why
-        for key, why in (*waiting, *_stopped_in_vain(look, node))
+        for key, why in (*waiting.items(), *_stopped_in_vain(look, node))
         if moving.isdisjoint(colocation.leaders(look.state, key))
     }
 

@@ -157,6 +157,7 @@ def _chosen(survey: Survey, plan: DrainPlan) -> Iterator[Place]:
             free = turns(survey, service, places)
             if not free.serving:
                 leaving = [place for place in leaving if not free.spares(place)]
+            leaving.sort(key=lambda place: place.number not in free.first)
             room = free.serving or free.others
             yield from islice(_to_move(survey, leaving, plan), room)
 
@@ -273,7 +274,9 @@ def held_up(survey: Survey, key: ServiceKey) -> dict[ReplicaKey, Place]:
 def why_successor_fails(survey: Survey, old: Task) -> str:
     """Why the tasks that start beside one that must leave do not replace it; empty if that is too
     early to say."""
-    tasks = survey.state.tasks_in(old.replica)
+    service = survey.state.services.get(old.replica.owner)
+    revisions = (old.revision, 0 if service is None else service.revision)  # not undone ones
+    tasks = [one for one in survey.state.tasks_in(old.replica) if one.revision in revisions]
     new = [one for one in tasks if one.id > old.id and one.node and not survey.is_leaving(one)]
     if any(map(survey.is_proven, new)):
         return ""

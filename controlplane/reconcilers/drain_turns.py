@@ -4,7 +4,7 @@ A replica that has moved keeps its turn until it works again, because the others
 fail too. So does one whose sidecar does not work.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from controlplane.reconcilers.replica_tasks import (
@@ -29,6 +29,8 @@ MOVES_DIVISOR: Final = 4
 """A quarter of a service's replicas, but at least one, may move at the same time."""
 GETS_READY_MS: Final = Millis(60_000)
 """A replica that stops first waits this long for one that is not ready, unless its move is why."""
+WATCH_MAX_MS: Final = Millis(60_000)
+"""A move is watched for `monitor`, but no longer than this: a node may wait for its reboot."""
 STARTS_MS: Final = Millis(5 * 60_000)
 """A replica that still stops or gets its image after this time is named as an obstacle."""
 WAITS_IN_VAIN_MS: Final = Millis(15_000)
@@ -44,6 +46,9 @@ class Turns(NamedTuple):
     """Of those with nothing to lose, if *serving* is 0."""
     awaited: Sequence[Place]
     """The replicas and sidecars that have a turn."""
+    first: Collection[int]
+    """The numbers of those that have just arrived and must leave again. They go before the others,
+    which have proven more."""
 
     def spares(self, place: Place) -> bool:
         """Whether the replica has something to lose by a move."""
@@ -65,9 +70,17 @@ def turns(survey: Survey, service: Service, places: Sequence[Place]) -> Turns:
     else:
         taken, spare = taken | failing, most
     taken |= _with_failed_sidecars(survey, service, places)
-    taken |= {place.number: place for place in _unproven(survey, service)}
+    unproven = list(_unproven(survey, service))
+    taken |= {one.number: one for one in unproven if not _could_leave(survey, one)}
+    first = {one.number for one in unproven if _could_leave(survey, one)}
     free = min(most - len(taken), spare)
-    return Turns(max(0, free), max(0, most - len(moving)), [*taken.values()])
+    return Turns(max(0, free), max(0, most - len(moving)), [*taken.values()], first)
+
+
+def _could_leave(survey: Survey, place: Place) -> bool:
+    """Whether the replica serves only where it may not stay, so watching it there shows nothing."""
+    tasks = place.wanted
+    return bool(tasks) and all(survey.is_leaving(one) and survey.is_proven(one) for one in tasks)
 
 
 def _spare(survey: Survey, service: Service) -> int:
@@ -90,41 +103,50 @@ def _with_failed_sidecars(
     survey: Survey, service: Service, places: Sequence[Place]
 ) -> dict[int, Place]:
     """The sidecars that have not worked since they moved, by the numbers of the replicas that they
-    have followed. Only of those services that further moves would take along."""
+    have followed. Only of those services that further moves would take a serving task from."""
     state = survey.state
-    leaving = {one.replica.key: None for one in places if any(map(survey.is_leaving, one.wanted))}
-    owners = dict.fromkeys(key.owner for key in colocation.all_followers(state, leaving))
+    leaving = {one.replica.key: one for one in places if any(map(survey.is_leaving, one.wanted))}
+    tasks = (one for key in colocation.all_followers(state, leaving) for one in state.tasks_in(key))
+    owners = {one.replica.owner: None for one in tasks if one.wanted and one.served_since}
+    is_cut = bool(owners) and any(must_stop_first(survey, one) for one in leaving.values())
     return {
         leader.number: sidecar
         for owner in owners
-        for sidecar in _unproven(survey, state.services[owner])
+        for sidecar in _unproven(survey, state.services[owner], is_cut=is_cut)
         for leader in colocation.all_leaders(state, sidecar.replica.key)
         if leader.owner == service.key and leader not in leaving
     }
 
 
-def _unproven(survey: Survey, service: Service) -> Iterator[Place]:
+def _unproven(survey: Survey, service: Service, *, is_cut: bool = False) -> Iterator[Place]:
     """The replicas that have not worked since they moved. If the service has a lasting task that
-    stays, being ready is enough. Otherwise the next moves could take its last ones."""
+    stays, being ready is enough. Otherwise the next moves could take its last ones.
+
+    With *is_cut*, they are sidecars of a service that stops first, so they are down in a move too.
+    """
     state = survey.state
-    keys = [replica.key for replica in state.replicas_in(service.key)]
-    is_safe = _keeps_one(survey, [one for key in keys for one in state.tasks_in(key) if one.wanted])
+    is_safe = _keeps_one(survey, service)
     if is_safe:
         places = survey.kept.get(service.key, ())
     else:
-        found = filter(None, (place_of(state, service, key) for key in keys))
+        replicas = state.replicas_in(service.key)
+        found = filter(None, (place_of(state, service, one.key) for one in replicas))
         places = [place for place in found if survey.keeps(service, place.replica)]
     for part in (part for place in places for part in lasting_parts(survey, place)):
-        if _must_serve(part) and (not is_safe or must_stop_first(survey, part)):
+        if _must_serve(part) and (is_cut or not is_safe or must_stop_first(survey, part)):
             last = _last_that_worked(survey, part, PROVE_MS if is_safe else _watch_ms(service))
             if last is not None and _has_moved(survey, part, last):
                 yield part
 
 
-def _keeps_one(survey: Survey, tasks: Sequence[Task]) -> bool:
-    """Whether one of the *tasks* stays, and has lasted or is no younger than those that go."""
-    if any(_has_lasted(survey, one) and not _must_go(survey, one) for one in tasks):
-        return True
+def _keeps_one(survey: Survey, service: Service) -> bool:
+    """Whether one of its tasks stays, and has lasted or is no younger than those that go."""
+    tasks: list[Task] = []
+    for replica in survey.state.replicas_in(service.key):
+        for task in (one for one in survey.state.tasks_in(replica.key) if one.wanted):
+            if _has_lasted(survey, task) and not _must_go(survey, task):
+                return True
+            tasks.append(task)
     going = {one.id: one.created_at for one in tasks if _must_go(survey, one)}
     oldest = min(going.values(), default=0)
     staying = (one for one in tasks if one.id not in going)
@@ -153,13 +175,13 @@ def _must_go(survey: Survey, task: Task) -> bool:
 
 
 def _watch_ms(service: Service) -> int:
-    return max(PROVE_MS, service.spec.update.monitor_ms)
+    return max(PROVE_MS, min(service.spec.update.monitor_ms, WATCH_MAX_MS))
 
 
 def _has_lasted(survey: Survey, task: Task) -> bool:
-    """Whether the task is ready, and has served for as long as a release watches it."""
+    """Whether the task is ready, and has served for as long as a move is watched."""
     monitor_ms = survey.state.services[task.replica.owner].spec.update.monitor_ms
-    return survey.is_proven(task) and _served_ms(survey, task) >= monitor_ms
+    return survey.is_proven(task) and _served_ms(survey, task) >= min(monitor_ms, WATCH_MAX_MS)
 
 
 def _served_ms(survey: Survey, task: Task) -> int:

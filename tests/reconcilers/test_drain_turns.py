@@ -4,14 +4,16 @@ from dataclasses import replace
 
 import pytest
 
-from controlplane.api.nodes import node_view
-from controlplane.state.commands import RegisterNode, SetLabels
+from controlplane.api.nodes import node_view, obstacles
+from controlplane.scheduler import schedule
+from controlplane.state.commands import RegisterNode, RestartServices, SetLabels
 from orb.lifecycle import Availability, TaskState
-from orb.spec import Placement, UpdateConfig, UpdateOrder
+from orb.spec import Placement, Port, UpdateConfig, UpdateOrder
 from orb.work import Report
 from tests.api.looks import a_look
 from tests.factories import a_service_spec, a_task_spec, joining, some_facts
-from tests.reconcilers.settling import failed
+from tests.reconcilers.rejoin_histories import SHOP
+from tests.reconcilers.settling import failed, runs_well
 from tests.reconcilers.test_awaited_databases import NFS
 from tests.reconcilers.test_failed_moves import (
     HELD,
@@ -96,11 +98,14 @@ def test_a_new_leader_lets_the_nodes_report_first():
 
 
 def test_a_long_watch_is_named():
-    toy = started(replace(STARTS_FIRST, update=UpdateConfig(monitor_ms=100_000)))
+    toy = started(replace(STOPS_FIRST, update=replace(STOPS_FIRST.update, monitor_ms=100_000)))
     toy.run(60, 60_000)
+    fails_on(toy, "n2", pulls)
     drain(toy, "n1")
-    toy.run(90, 10_000)
-    how = "has not been ready for `monitor` since its move"
+    toy.run(40, 10_000)
+    toy.behaviour = runs_well
+    toy.run(50, 10_000)
+    how = "has not served for long enough since its move"
     assert reasons(toy) == [f"shop.web/1 {how}, so Orb does not stop web/2, web/3"]
 
 
@@ -205,3 +210,82 @@ def test_a_successor_that_is_no_longer_ready_can_move_again():
     drain(toy, "n2")
     toy.run(10, 5_000)
     assert toy.where("web/1") == ["n3"]
+
+
+@BOTH
+def test_a_drain_does_not_watch_for_the_whole_of_a_long_monitor(web):
+    toy = started(replace(web, update=replace(web.update, monitor_ms=3_600_000)))
+    drain(toy, "n1")
+    toy.run(55, 5_000)
+    assert left(toy) == ["web/2", "web/3"]
+    toy.run(20, 5_000)
+    assert left(toy) == []
+
+
+@BOTH
+def test_a_replica_that_was_just_restarted_does_not_wait_for_itself(web):
+    toy = started(replace(web, replicas=1))
+    toy.set_availability("n2", Availability.CORDONED)
+    toy.do(RestartServices(app=SHOP))
+    toy.run(6, 2_000)
+    toy.set_availability("n2", Availability.ACTIVE)
+    drain(toy, "n1")
+    toy.run(4, 2_000)
+    assert toy.where("web/1") == ["n2"]
+
+
+@BOTH
+def test_a_replica_that_has_just_moved_is_the_first_to_move_again(web):
+    toy = started(replace(web, replicas=2), nodes=2)
+    assert toy.where("web/2") == ["n2"]
+    drain(toy, "n2")
+    toy.run(6, 2_000)
+    toy.do(RegisterNode(facts=some_facts("n4")))
+    drain(toy, "n1")
+    drain(toy, "n3")
+    toy.run(6, 2_000)
+    assert (toy.where("web/1"), toy.where("web/2")) == (["n1"], ["n4"])
+
+
+def test_a_sidecar_that_waits_for_the_turn_of_its_service_is_no_obstacle():
+    toy = started(replace(STARTS_FIRST, update=UpdateConfig(monitor_ms=60_000)), joining())
+    drain(toy, "n1")
+    toy.run(50, 5_000)
+    look = replace(a_look(toy.state), now=toy.now, pending=schedule(toy.state, toy.now).pending)
+    assert (len(left(toy)), [*obstacles(look, toy.state.nodes["n1"])]) == (4, [])
+
+
+def test_the_tasks_of_a_release_that_was_rolled_back_are_no_failed_successors():
+    web = replace(STARTS_FIRST, replicas=1)
+    toy = started(web)
+    fails_on(toy, "n2", crashes)
+    toy.set_availability("n1", Availability.CORDONED)
+    toy.apply_app(replace(web, task=a_task_spec(ports=(Port(target=81),))))
+    toy.run(40, 4_000)
+    assert toy.living() == ["web/1@n1 r1 RUNNING"]
+    fails_on(toy, "n2", pulls)
+    drain(toy, "n1")
+    toy.run(4, 2_000)
+    assert reasons(toy) == []
+
+
+def test_a_failed_sidecar_holds_up_a_service_that_stops_first_beside_replicas_that_stay():
+    toy = started(replace(STOPS_FIRST, replicas=6), joining(replicas=6), nodes=2)
+    toy.set_availability("n2", Availability.CORDONED)
+    fails_on(toy, "n3", crashes, service="side")
+    drain(toy, "n1")
+    toy.run(60, 5_000)
+    assert len(left(toy)) == 4
+
+
+def test_a_sidecar_that_ends_soon_on_every_node_does_not_hold_up_its_service_for_good():
+    toy = started(STARTS_FIRST, joining())
+    toy.behaviour = lambda task: (
+        failed(task)
+        if task.replica.service == "side" and toy.now - (task.served_since or toy.now) >= 10_000
+        else None
+    )
+    toy.run(4, 2_000)
+    drain(toy, "n1")
+    toy.run(60, 4_000)
+    assert left(toy) == []
