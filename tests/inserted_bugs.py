@@ -204,6 +204,20 @@ BUGS = (
         MIXED,
     ),
     Bug(
+        "a-drain-does-not-watch-a-move",
+        "controlplane/reconcilers/drain_turns.py",
+        "is_safe = _keeps_one(survey, service)",
+        "is_safe = True",
+        MIXED,
+    ),
+    Bug(
+        "scaling-down-stops-the-last-server",
+        "controlplane/reconcilers/replicas.py",
+        "if not is_server and _ended_for_good(",
+        "if _ended_for_good(",
+        MIXED,
+    ),
+    Bug(
         "many-attempts-count-for-life",
         "controlplane/reconcilers/replica_tasks.py",
         "_failures_in_window(place, now), asked)",

@@ -17,6 +17,7 @@ from orb.spec import (
     Condition,
     Dependency,
     Mode,
+    Port,
     RestartCondition,
     RestartPolicy,
     ServiceSpec,
@@ -34,6 +35,8 @@ STEP_MS: Final = Millis(5_000)
 """The time for the cluster to react to one step."""
 GLANCE_MS: Final = Millis(100)
 """Shorter than any job."""
+WATCH_MS: Final = Millis(20_000)
+"""Long enough to move or stop two replicas, if nothing holds them."""
 ONCE: Final = RestartPolicy(condition=RestartCondition.NONE, delay_max_ms=DELAY_MAX_MS)
 ATTEMPTS: Final = 20
 """As many as a replica stores failures without a limit of attempts."""
@@ -156,6 +159,41 @@ def a_bad_version_fails_for_good(scene: Scene) -> None:
         raise Violated("a version that cannot start has stopped both replicas")
 
 
+def moved_replicas_crash_when_ready(scene: Scene) -> None:
+    """A drain leaves a replica running while those that it has moved do not last."""
+    home, *others = scene.world.agents
+    for node in others:
+        scene.people.ask(SetAvailability(node=node, availability=Availability.CORDONED))
+    update = UpdateConfig(order=scene.rng.choice(list(UpdateOrder)), monitor_ms=WATCH_MS)
+    scene.begin(replace(scene.service("moved", replicas=2), update=update))
+    for node in others:
+        scene.people.ask(SetAvailability(node=node, availability=Availability.ACTIVE))
+    scene.people.ask(SetAvailability(node=home, availability=Availability.DRAINING))
+    for _ in range(WATCH_MS // GLANCE_MS):
+        scene.world.run(GLANCE_MS)
+        for agent, container in scene.containers("moved"):
+            age_ms = scene.world.clockwork.now - (container.started_at or 0)
+            if agent.name != home and age_ms > STEP_MS:
+                agent.exit_container(container.assignment.task, 1)
+    if all(agent.name != home for agent, _ in scene.containers("moved")):
+        raise Violated("a drain has moved all replicas, though none lasts elsewhere")
+    scene.people.ask(SetAvailability(node=home, availability=Availability.ACTIVE))
+
+
+def scaled_down_to_an_ended_replica(scene: Scene) -> None:
+    """A server keeps a replica that serves if the one that should remain has ended for good."""
+    spec = _strict(scene, "less", replicas=2, restart=ONCE)
+    scene.begin(replace(spec, task=replace(spec.task, ports=(Port(target=80),))))
+    for agent, container in scene.containers("less"):
+        if container.assignment.replica.number == 1:
+            agent.exit_container(container.assignment.task, 0)
+    scene.world.run(STEP_MS)
+    scene.people.ask(ScaleService(service=ServiceKey(*APP, "less"), replicas=1))
+    scene.world.run(WATCH_MS)
+    if not scene.serves("less"):
+        raise Violated("scaling down has stopped the only replica that served")
+
+
 HISTORIES: Final[Sequence[Callable[[Scene], None]]] = (
     work_is_done_on_a_drained_node,
     the_node_of_running_work_is_silent,
@@ -165,6 +203,8 @@ HISTORIES: Final[Sequence[Callable[[Scene], None]]] = (
     crashes_are_spread_over_time,
     the_node_of_a_migration_goes_down,
     a_bad_version_fails_for_good,
+    moved_replicas_crash_when_ready,
+    scaled_down_to_an_ended_replica,
 )
 
 
