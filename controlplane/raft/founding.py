@@ -174,8 +174,9 @@ def go_on_alone(
             raise Conflict(
                 f"server {other} still runs at {known.address}: nothing was changed",
                 remedy=(
-                    "if a majority of the servers has its data, start those, and nothing is lost; "
-                    f"otherwise stop {other} first, and add it later with an empty folder"
+                    "if a majority of the servers has its latest data, start those, and nothing is "
+                    "lost. Otherwise find the server with the newest data, which may be "
+                    f"{other} (see docs/install.md), stop all servers, and run this on that one"
                 ),
             )
     if broke_at and not noted:  # before the repair, which removes the evidence

@@ -167,6 +167,23 @@ def test_an_empty_folder_is_nothing_to_go_on_with() -> None:
         )
 
 
+def test_a_refused_recovery_does_not_give_up_the_data_of_the_server_that_runs() -> None:
+    """It may be the only one that has not returned to a snapshot."""
+    world = World(4, 3)
+    world.run(5.0)
+    world.hosts["s1"].crash()
+    member = MemberRecord("s1:1", votes=True)
+
+    with pytest.raises(Conflict) as refusal:
+        go_on_alone(world.hosts["s1"].disk, "s1", member, lambda: b"saltsalt", lambda *_: True)
+
+    assert refusal.value.remedy == (
+        "if a majority of the servers has its latest data, start those, and nothing is lost. "
+        "Otherwise find the server with the newest data, which may be s2 (see docs/install.md), "
+        "stop all servers, and run this on that one"
+    )
+
+
 def test_no_server_goes_on_alone_while_another_one_runs() -> None:
     world = World(4, 3)
     world.run(5.0)
