@@ -5,8 +5,9 @@ from dataclasses import dataclass, replace
 import pytest
 
 from controlplane.api.changes import Changes
-from controlplane.api.look import Look
+from controlplane.api.look import Filter, Look
 from controlplane.api.plan import Plans
+from controlplane.api.status import status
 from controlplane.raft.log import Role
 from orb.clock import SystemClock
 from orb.errors import Conflict
@@ -48,3 +49,9 @@ async def test_no_replica_is_added_while_a_node_has_obeyed_lost_changes() -> Non
 async def test_a_former_leader_leaves_the_answer_to_the_log() -> None:
     server = Reverted(a_cluster(member(1)), Role.FOLLOWER)
     assert (await Changes(server, server, SystemClock()).apply(LATE, "ann", "")).changed
+
+
+async def test_status_keeps_users_from_starting_the_server_with_the_newer_data() -> None:
+    look = await Reverted(a_cluster(member(1))).look()
+    (problem,) = (one for one in status(look, Filter()).problems if "lost changes" in one)
+    assert "do not start it now: this leader would overwrite it. Stop all servers" in problem
