@@ -269,7 +269,8 @@ def is_settled(survey: Survey, place: Place) -> bool:
     """Whether the replica runs the newest revision and is ready, completed, or cannot run now."""
     service = place.service
     if not survey.keeps(service, place.replica):
-        return not place.wanted or serves_for_ended(survey, place)
+        is_left = all(stays_behind(survey, task) for task in place.wanted)
+        return is_left or serves_for_ended(survey, place)
     if not place.wanted:
         is_at_fault = has_quit(survey, place) and survey.status_for(service) != ReleaseStatus.DONE
         is_done = is_over(place, survey.now) and not is_at_fault

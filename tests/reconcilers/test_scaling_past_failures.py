@@ -13,10 +13,11 @@ from controlplane.state.view import View
 from orb.autoscale import Autoscale
 from orb.lifecycle import Availability, ReleaseStatus
 from orb.spec import FailureAction, UpdateConfig
-from tests.factories import a_service_key, a_service_spec, a_task_spec, some_facts
+from tests.factories import a_service_key, a_service_spec, a_task_spec, joining, some_facts
 from tests.reconcilers.rejoin_histories import SHOP
 from tests.reconcilers.settling import Toy
 from tests.reconcilers.test_failed_moves import NEVER, PORTS, THREE_TIMES, crashes, exits, reasons
+from tests.reconcilers.test_joiners import Real
 from tests.reconcilers.test_quitting_servers import problems
 
 
@@ -130,3 +131,17 @@ def test_status_names_the_surplus_server_and_how_to_replace_it(scaled):
     toy.do(RestartServices(app=SHOP, services=("web",)))
     toy.run(60, 10_000)
     assert (problems(SimpleNamespace(toy=toy)), len(toy.living())) == ((), 1)
+
+
+def test_a_release_can_replace_a_server_whose_surplus_replicas_have_sidecars():
+    toy, web = Real(nodes=1), a_service_spec(restart=NEVER, task=a_task_spec(ports=PORTS))
+    toy.apply_app(web, joining(replicas=3))
+    toy.run(60, 10_000)
+    toy.behaviour = lambda task: exits(task) if task.replica.name == "web/1" else None
+    toy.run(20, 10_000)
+    toy.do(ScaleService(service=a_service_key(), replicas=1))
+    toy.run(60, 10_000)
+    toy.apply_app(replace(web, name="site", replicas=1), joining("side", "site", replicas=1))
+    toy.run(100, 5_000)
+    assert toy.release() == (3, ReleaseStatus.DONE, "")
+    assert toy.living() == ["side/1@n1 r3 RUNNING", "site/1@n1 r3 RUNNING"]
