@@ -17,6 +17,7 @@ from controlplane.reconcilers.dependencies import is_opening, unmet
 from controlplane.reconcilers.first_data import awaited_services
 from controlplane.reconcilers.long_stops import long_stops
 from controlplane.reconcilers.recovery_wait import would_wait
+from controlplane.reconcilers.replica_tasks import starts_within_ms
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.updated import watch_ms
 from controlplane.state.last_tasks import has_succeeded
@@ -25,7 +26,7 @@ from controlplane.state.sidecars import arrivals
 from controlplane.state.tables import Release, Service, Task
 from orb.ids import Millis, ServiceKey
 from orb.lifecycle import Desired, NodeStatus, TaskState
-from orb.spec import Healthcheck, RestartCondition
+from orb.spec import RestartCondition
 
 DEADLINE_MS: Final = Millis(10 * 60_000)
 """How long a release may make no progress, unless its services specify another deadline."""
@@ -122,15 +123,6 @@ def allowed_ms(service: Service) -> int:
     deadline = rollout.deadline_ms if rollout is not None else 0
     patience = max(deadline or DEADLINE_MS, watch_ms(service), starts_within_ms(service))
     return patience + service.spec.update.delay_ms
-
-
-def starts_within_ms(service: Service) -> int:
-    """How long a new task may take until its health check has failed; 0 if none is declared."""
-    task = service.spec.task
-    check = task.healthcheck or Healthcheck(test=()).timed(task.healthcheck_times)
-    if not check.start_period_ms:
-        return 0
-    return check.start_period_ms + check.retries * (check.interval_ms + check.timeout_ms)
 
 
 def _may_be_slow(survey: Survey, service: Service) -> bool:

@@ -8,14 +8,14 @@ from controlplane.reconcilers.awaited_databases import (
 from controlplane.reconcilers.braked import (
     cannot_stop,
 )
-from controlplane.reconcilers.deadlines import allowed_ms, starts_within_ms
+from controlplane.reconcilers.deadlines import allowed_ms
 from controlplane.reconcilers.dependencies import unmet, waits_for
 from controlplane.reconcilers.drain import why_it_does_not_grow
 from controlplane.reconcilers.failing import Failure, has_failed_with_newest, why_failed
 from controlplane.reconcilers.fitting import why_it_fits_nowhere
 from controlplane.reconcilers.named_data import why_data_is_away
 from controlplane.reconcilers.new_sharers import why_sharers_stay
-from controlplane.reconcilers.replica_tasks import Place, place_of, stops_first
+from controlplane.reconcilers.replica_tasks import Place, place_of, starts_within_ms, stops_first
 from controlplane.reconcilers.split_data import why_it_cannot_join, why_old_task_stays
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.unmet_placement import why_no_node

@@ -11,10 +11,10 @@ from controlplane.reconcilers.braked import cannot_stop
 from controlplane.reconcilers.dependencies import starts_no_tasks
 from controlplane.reconcilers.drain_plan import DrainPlan, Move
 from controlplane.reconcilers.drain_turns import (
-    GETS_READY_MS,
     holds_nobody_up,
     is_late,
     is_long_ago,
+    is_overdue,
     must_stop_first,
     turns,
 )
@@ -275,7 +275,9 @@ def why_successor_fails(survey: Survey, old: Task) -> str:
     """Why the tasks that start beside one that must leave do not replace it; empty if that is too
     early to say."""
     service = survey.state.services.get(old.replica.owner)
-    revisions = (old.revision, 0 if service is None else service.revision)  # not undone ones
+    if service is None:
+        return ""
+    revisions = (old.revision, service.revision)  # not undone ones
     tasks = [one for one in survey.state.tasks_in(old.replica) if one.revision in revisions]
     new = [one for one in tasks if one.id > old.id and one.node and not survey.is_leaving(one)]
     if any(map(survey.is_proven, new)):
@@ -283,7 +285,7 @@ def why_successor_fails(survey: Survey, old: Task) -> str:
     if len(failed := [one for one in new if ended_by_itself(one)]) > 1:
         return failed[-1].message or "it has ended"
     for one in new:
-        if one.wanted and survey.now - one.created_at > GETS_READY_MS:
+        if one.wanted and is_overdue(survey, service, one):
             state = "is not ready" if one.state is TaskState.RUNNING else "is still being started"
             return f"it {state} on {one.node}"
     return ""

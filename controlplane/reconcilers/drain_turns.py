@@ -12,6 +12,7 @@ from controlplane.reconcilers.replica_tasks import (
     is_over,
     place_of,
     repeats_work,
+    starts_within_ms,
     stops_first,
 )
 from controlplane.reconcilers.silent_nodes import informed_at
@@ -231,10 +232,18 @@ def is_late(survey: Survey, place: Place) -> bool:
         return True
     tasks = (*place.ended, *place.stopping, *place.wanted)
     if not tasks or any(task.ready and survey.is_leaving(task) for task in place.wanted):
-        return any(survey.now - task.created_at > GETS_READY_MS for task in place.wanted[1:])
+        return any(is_overdue(survey, place.service, task) for task in place.wanted[1:])
     last = _last_that_worked(survey, place, _watch_ms(place.service)) or tasks[0]
     is_starting = any(task.node and task.state is not TaskState.RUNNING for task in place.wanted)
     return survey.now - last.since > (STARTS_MS if is_starting or place.stopping else GETS_READY_MS)
+
+
+def is_overdue(survey: Survey, service: Service, new: Task) -> bool:
+    """Whether a task that starts beside an old one has had the time for its image, or for the start
+    that its health check allows."""
+    if new.state is not TaskState.RUNNING:
+        return survey.now - new.since > STARTS_MS
+    return survey.now - new.since > max(GETS_READY_MS, starts_within_ms(service))
 
 
 def holds_nobody_up(survey: Survey, task: Task) -> bool:

@@ -28,7 +28,7 @@ from controlplane.state.tables import Replica, Service, State, Task
 from orb.data_folders import runs_database
 from orb.ids import Millis, NodeName, ReplicaKey, TaskId
 from orb.lifecycle import RUN
-from orb.spec import PublishMode, TaskSpec
+from orb.spec import Healthcheck, PublishMode, TaskSpec
 
 BACKOFF_DOUBLINGS_MAX: Final = 16
 """After this many doublings, the back-off does not grow any more."""
@@ -214,6 +214,15 @@ def failures_of(place: Place) -> int:
 
 def _same(place: Place) -> list[Task]:
     return [task for task in place.ended if task.revision == place.revision]
+
+
+def starts_within_ms(service: Service) -> int:
+    """How long a new task may take until its health check has failed; 0 if none is declared."""
+    task = service.spec.task
+    check = task.healthcheck or Healthcheck(test=()).timed(task.healthcheck_times)
+    if not check.start_period_ms:
+        return 0
+    return check.start_period_ms + check.retries * (check.interval_ms + check.timeout_ms)
 
 
 def has_failed(place: Place, task: Task) -> bool:

@@ -7,9 +7,9 @@ no failure, because many services declare ports that nobody uses.
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from controlplane.reconcilers.deadlines import starts_within_ms
 from controlplane.reconcilers.failing import is_watched
 from controlplane.reconcilers.gate import Verdict
+from controlplane.reconcilers.replica_tasks import starts_within_ms
 from controlplane.reconcilers.survey import Survey
 from controlplane.routing.derive import route_of
 from controlplane.routing.outages import hint, ready_tasks, refused_ms, routed_since

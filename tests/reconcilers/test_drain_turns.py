@@ -8,7 +8,7 @@ from controlplane.api.nodes import node_view, obstacles
 from controlplane.scheduler import schedule
 from controlplane.state.commands import RegisterNode, RestartServices, SetLabels
 from orb.lifecycle import Availability, TaskState
-from orb.spec import Placement, Port, UpdateConfig, UpdateOrder
+from orb.spec import Healthcheck, Placement, Port, UpdateConfig, UpdateOrder
 from orb.work import Report
 from tests.api.looks import a_look
 from tests.factories import a_service_spec, a_task_spec, joining, some_facts
@@ -167,20 +167,20 @@ def test_the_drain_waits_for_the_successor_of_a_server_without_restarts():
 
 
 @pytest.mark.parametrize(
-    ("how", "why"),
+    ("how", "seconds", "why"),
     [
-        (crashes, "exit code 1"),
-        (hangs, "it is not ready on n2"),
-        (pulls, "it is still being started on n2"),
+        (crashes, 80, "exit code 1"),
+        (hangs, 80, "it is not ready on n2"),
+        (pulls, 320, "it is still being started on n2"),
     ],
 )
-def test_a_new_task_that_does_not_replace_the_old_one_is_named(how, why):
+def test_a_new_task_that_does_not_replace_the_old_one_is_named(how, seconds, why):
     toy = started(replace(STARTS_FIRST, replicas=1))
     fails_on(toy, "n2", how)
     drain(toy, "n1")
     toy.run(1, 1_000)
     assert reasons(toy) == []
-    toy.run(80, 20_000)
+    toy.run(seconds, 20_000)
     assert reasons(toy) == [f"the new task of web/1 does not work, so the old one stays: {why}"]
 
 
@@ -289,3 +289,31 @@ def test_a_sidecar_that_ends_soon_on_every_node_does_not_hold_up_its_service_for
     drain(toy, "n1")
     toy.run(60, 4_000)
     assert left(toy) == []
+
+
+SLOW_CHECK = Healthcheck(test=("CMD", "true"), start_period_ms=180_000)
+
+
+@pytest.mark.parametrize(
+    ("check", "pull_s", "start_s"), [(None, 200, 0), (None, 60, 60), (SLOW_CHECK, 0, 160)]
+)
+def test_a_new_task_that_is_only_slow_is_no_obstacle(check, pull_s, start_s):
+    toy = started(replace(STARTS_FIRST, task=a_task_spec(ports=PORTS, healthcheck=check)))
+    drain(toy, "n1")
+    for how, seconds in ((pulls, pull_s), (hangs, start_s)):
+        fails_on(toy, "n2", how)
+        toy.run(seconds, 20_000)
+        assert reasons(toy) == []
+    fails_on(toy, "n2", lambda task: Report(task=task.id, state=TaskState.RUNNING, ready=True))
+    toy.run(60, 10_000)
+    assert left(toy) == []
+
+
+def test_a_new_task_that_is_not_ready_after_its_start_period_is_named():
+    task = a_task_spec(ports=PORTS, healthcheck=SLOW_CHECK)
+    toy = started(replace(STARTS_FIRST, replicas=1, task=task))
+    fails_on(toy, "n2", hangs)
+    drain(toy, "n1")
+    toy.run(440, 40_000)
+    why = "it is not ready on n2"
+    assert reasons(toy) == [f"the new task of web/1 does not work, so the old one stays: {why}"]
