@@ -13,6 +13,8 @@ from controlplane.metrics.advice import Advice
 from controlplane.metrics.latest import Latest
 from controlplane.raft.log import LogStatus
 from controlplane.reconcilers.arrivals import Arrival, arrivals
+from controlplane.reconcilers.drain import held_up
+from controlplane.reconcilers.replica_tasks import Place
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.survey import look as survey_of
 from controlplane.state.bound_paths import node_with_copies
@@ -94,6 +96,9 @@ class Look:
     _arrivals: dict[int, dict[NodeName, list[Arrival]]] = field(
         default_factory=dict, init=False, compare=False, repr=False
     )
+    _held_up: dict[int, dict[ServiceKey, Mapping[ReplicaKey, Place]]] = field(
+        default_factory=dict, init=False, compare=False, repr=False
+    )
 
     @property
     def survey(self) -> Survey:
@@ -124,6 +129,16 @@ class Look:
             for one in arrivals(self.survey):
                 found.setdefault(one.origin, []).append(one)
         return sorted(self._arrivals[self.state.index].get(node, ()))
+
+    def held_up_in(self, key: ServiceKey) -> Mapping[ReplicaKey, Place]:
+        """The replicas of a service that do not move, each with one that takes too long to work.
+        All rows of an answer share one pass over its replicas."""
+        if self.state.index not in self._held_up:
+            self._held_up.clear()
+        found = self._held_up.setdefault(self.state.index, {})
+        if key not in found:
+            found[key] = held_up(self.survey, key)
+        return found[key]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

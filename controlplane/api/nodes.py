@@ -12,7 +12,7 @@ from controlplane.api.moving_databases import moves
 from controlplane.api.traffic import troubles_of_node
 from controlplane.api.unreached_nodes import unreached_nodes
 from controlplane.reconcilers.arrivals import Arrival
-from controlplane.reconcilers.drain import held_up, is_awaited, why_it_is_kept, why_successor_fails
+from controlplane.reconcilers.drain import is_awaited, why_it_is_kept, why_successor_fails
 from controlplane.reconcilers.replica_tasks import Place, is_over, place_of
 from controlplane.reconcilers.replicas import kept_as_surplus
 from controlplane.scheduler.process_nodes import PROCESSES
@@ -241,7 +241,7 @@ def _held_by_tasks(look: Look, tasks: Sequence[Task]) -> Iterator[str]:
         why = next(iter(failing.values()))
         yield f"the new task of {_replicas([*failing])} does not work, so the old one stays: {why}"
     for key in dict.fromkeys(task.replica.owner for task in tasks):
-        held, surplus = held_up(look.survey, key), kept_as_surplus(look.survey, key)
+        held, surplus = look.held_up_in(key), kept_as_surplus(look.survey, key)
         if stay := [task for task in tasks if task.replica in held]:
             late = held[stay[0].replica]
             name, how = late.replica.key.name, _how_it_is_late(look, late)

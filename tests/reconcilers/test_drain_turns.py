@@ -11,7 +11,7 @@ from orb.lifecycle import Availability, TaskState
 from orb.spec import Healthcheck, Placement, Port, UpdateConfig, UpdateOrder
 from orb.work import Report
 from tests.api.looks import a_look
-from tests.factories import a_service_spec, a_task_spec, joining, some_facts
+from tests.factories import a_service_key, a_service_spec, a_task_spec, joining, some_facts
 from tests.reconcilers.rejoin_histories import SHOP
 from tests.reconcilers.settling import failed, runs_well
 from tests.reconcilers.test_awaited_databases import NFS
@@ -317,3 +317,16 @@ def test_a_new_task_that_is_not_ready_after_its_start_period_is_named():
     toy.run(440, 40_000)
     why = "it is not ready on n2"
     assert reasons(toy) == [f"the new task of web/1 does not work, so the old one stays: {why}"]
+
+
+def test_one_look_follows_the_replicas_that_are_held_up():
+    toy = started(STARTS_FIRST)
+    fails_on(toy, "n2", hangs)
+    drain(toy, "n1")
+    toy.run(100, 20_000)
+    look = replace(a_look(toy.state), now=toy.now)
+    held = look.held_up_in(a_service_key())
+    assert [key.name for key in held] == ["web/2", "web/3"]
+    assert look.held_up_in(a_service_key()) is held
+    toy.set_availability("n1", Availability.ACTIVE)
+    assert look.held_up_in(a_service_key()) == {}
