@@ -6,7 +6,6 @@ servers whose machines are off.
 """
 
 import asyncio
-import math
 import socket
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from contextlib import suppress
@@ -107,11 +106,11 @@ class NamedServers:
                 await asyncio.Event().wait()
             found.append(address)
 
-        for _ in range(math.ceil(seconds / HEAD_START_SECONDS)):
-            await run_until_first_ends(asyncio.sleep(HEAD_START_SECONDS), *map(probe, addresses))
-            if found:
-                return found[0]
-        return ""
+        while seconds > 0 and not found:
+            pause = min(seconds, HEAD_START_SECONDS)
+            await run_until_first_ends(asyncio.sleep(pause), *map(probe, addresses))
+            seconds -= pause
+        return found[0] if found else ""
 
     def doubt(self, address: str) -> None:
         """Probe an address again before its next use."""

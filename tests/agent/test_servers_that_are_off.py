@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from agent.link import KEEPALIVE_ANSWER_MS, LinkBroken
-from agent.named_servers import PROBE_SECONDS
+from agent.named_servers import PROBE_SECONDS, NamedServers
 from agent.session import Session
 from controlplane.reconcilers.silent_nodes import DOWN_AFTER_MS, RECONNECT_MS
 from orb.v1 import agent_pb2 as pb
@@ -129,3 +129,16 @@ def test_no_probe_follows_an_answer_or_a_failure_at_the_leader(states: str) -> N
         await asyncio.sleep(60)
 
     assert (site.play(story), site.servers.probed) == ("", [])
+
+
+@pytest.mark.parametrize("seconds", [0.125, 1.0, 2.5])
+def test_probes_do_not_make_a_wait_longer(seconds: float) -> None:
+    """Its random length spreads the agents, and a load balancer may have a server by then."""
+
+    async def main() -> tuple[str, float]:
+        loop = asyncio.get_running_loop()
+        began = loop.time()
+        found = await NamedServers((), Site("-r", "01").probe).first_to_accept("01", seconds)
+        return found, loop.time() - began
+
+    assert run(main()) == ("", pytest.approx(seconds))
