@@ -201,3 +201,19 @@ def test_files_of_an_earlier_container_do_not_count_as_a_part_of_a_copy(
     engine.users = ["exited"]
 
     assert of_new_agent(engine) == (waits(tmp_path) if state == "exited" else "created")
+
+
+def test_a_volume_whose_users_the_engine_does_not_name_may_have_one(tmp_path: Path) -> None:
+    class Silent(Crashing):
+        async def read(self, _call: object, _name: str = "", filters: object = None) -> object:
+            if filters and self.users == ["running"]:
+                raise RuntimeFailure("no answer", temporary=True)
+            return await super().read(_call, _name, filters)
+
+    engine = Silent(tmp_path / "volume")
+    engine.users = ["running"]
+    asyncio.run(attempt(an_agent(engine, tmp_path), task(1, DATA)))
+
+    engine.users = ["exited"]
+
+    assert of_new_agent(engine) == "created"

@@ -60,16 +60,16 @@ class PartialCopies:
         return {
             name: folder
             for name, folder in empty.items()
-            if not await self._is_used(name, status=["created", "running", "paused"])
+            if await self._is_used(name, status=["created", "running", "paused"]) is False
         }
 
-    async def _is_used(self, name: str, **filters: list[str]) -> bool:
-        """Whether a container runs on the volume: the new files may be its data."""
+    async def _is_used(self, name: str, **filters: list[str]) -> bool | None:
+        """Whether a container runs on the volume: the new files may be its data. None: unknown."""
         with suppress(RuntimeFailure):
             api = await self._engine.connect()
             found = await self._engine.read(api.containers, filters={"volume": name, **filters})
             return bool(found)
-        return False
+        return None
 
     async def _to_fill(self, mounts: Iterable[Mount], names: OwnVolumes) -> Folders:
         """The empty volumes that the engine may fill. Raises RuntimeFailure."""
