@@ -33,8 +33,8 @@ async def has_started(engine: Engine, identity: str) -> bool:
 async def has_late_start(engine: Engine, listed: Mapping[str, Any]) -> bool:
     """Whether a container that is listed as `created` must be stopped, because the next task may
     get its data. Raises RuntimeFailure(temporary=True) while its start may be under way. One that
-    writes to no mount is not waited for: its start may hang for good."""
-    if not any(mount.get("RW") for mount in listed.get("Mounts") or ()):
+    writes to no volume or path is not waited for: its start may hang for good."""
+    if not any(one.get("RW") and one.get("Type") != "tmpfs" for one in listed.get("Mounts") or ()):
         return False
     try:
         return await has_started(engine, listed["Id"])
