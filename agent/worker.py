@@ -21,7 +21,7 @@ from orb.clock import Clock
 from orb.colocation import VOLUMES_FROM, joined_by
 from orb.concurrency import run_until_set
 from orb.ids import ReplicaKey, ServiceKey, TaskId
-from orb.lifecycle import TaskState
+from orb.lifecycle import Desired, TaskState
 from orb.logs import Logger
 from orb.work import Assignment, written_paths
 
@@ -228,8 +228,7 @@ class Worker:
         for kept in self._kept:
             runner = Runner(self._tools, kept.assignment, kept.report, kept.missing)
             seen = here.pop(kept.assignment.task, None)
-            has_run = kept.report.state > TaskState.STARTING or bool(seen and seen.started)
-            self._start_runner(runner, seen, may_be_outdated=not has_run)
+            self._start_runner(runner, seen, may_be_outdated=_may_start(kept, seen))
         self._unassigned, self._kept = here, ()
         self._spared = {task for task, seen in here.items() if seen.started and not seen.running}
         for task in sorted(self._spared):
@@ -340,6 +339,16 @@ class Worker:
             log.failure("removing a task met an unexpected error", error, task=task)
         finally:
             self._being_removed.discard(task)
+
+
+def _may_start(kept: Kept, seen: Running | None) -> bool:
+    """Whether the next step of a stored task may be its start. The record of one that the servers
+    have dropped during its start still says that it is to run."""
+    if seen is not None and seen.started:
+        return False
+    if seen is not None and kept.report.state is TaskState.STOPPING:
+        return kept.assignment.desired is Desired.RUN
+    return kept.report.state <= TaskState.STARTING
 
 
 def _may_have_data(seen: Running, assignment: Assignment) -> bool:

@@ -26,8 +26,9 @@ SILENCE = RuntimeFailure("no answer", temporary=True)
 class Starting(Listing):
     """It lists the container as created. An inspection gives this *answer*, a state or an error."""
 
-    def __init__(self, answer: str | Exception, *, writes: bool) -> None:
-        super().__init__({**listed("task", 10, state="created"), "Mounts": [{"RW": writes}]})
+    def __init__(self, answer: str | Exception, kind: str, *, writes: bool) -> None:
+        mounts = [{"Type": kind, "RW": writes}]
+        super().__init__({**listed("task", 10, state="created"), "Mounts": mounts})
         self.answer = answer
 
     def inspect(self, _identity: str) -> Any:
@@ -37,8 +38,8 @@ class Starting(Listing):
         return {"State": {"Status": self.answer, "Running": is_running}}
 
 
-def signals(answer: str | Exception, *, writes: bool = True) -> list[str]:
-    engine = Starting(answer, writes=writes)
+def signals(answer: str | Exception, kind: str = "volume", *, writes: bool = True) -> list[str]:
+    engine = Starting(answer, kind, writes=writes)
     run(TaskContainers(engine, OWNER, Images(engine)).stop(TaskId(1), "SIGTERM", Millis(1_000)))
     return [signal for _, signal in engine.killed]
 
@@ -47,14 +48,19 @@ def test_the_program_is_stopped_once_it_has_started() -> None:
     assert signals("running") == ["SIGTERM"]
 
 
-def test_the_stop_is_not_over_while_the_start_may_still_succeed() -> None:
+@pytest.mark.parametrize("kind", ["volume", "bind"])
+def test_the_stop_is_not_over_while_the_start_may_still_succeed(kind: str) -> None:
     with pytest.raises(RuntimeFailure, match="may still start") as caught:
-        signals(SILENCE)
+        signals(SILENCE, kind)
     assert caught.value.temporary
 
 
 def test_a_task_that_writes_to_no_mount_is_not_waited_for() -> None:
     assert signals(SILENCE, writes=False) == []
+
+
+def test_a_task_that_writes_only_to_its_own_memory_is_not_waited_for() -> None:
+    assert signals(SILENCE, "tmpfs") == []
 
 
 @pytest.mark.parametrize(
@@ -69,8 +75,10 @@ class Slow(FakeRuntime):
     """While it `is_starting`, it lists the container as created, and answers no start or stop."""
 
     is_starting = True
+    starts = 0
 
     async def start(self, assignment: Assignment) -> Running:
+        self.starts += 1
         await super().start(assignment)
         raise SILENCE
 
@@ -103,5 +111,27 @@ def test_the_next_agent_goes_on_waiting_for_the_start() -> None:
             await asyncio.sleep(60)
             assert second.reporter.last(1).state is TaskState.STOPPED
             assert await second.here() == [(1, False)]
+
+    run(main())
+
+
+def test_the_next_agent_does_not_start_a_task_that_the_servers_have_given_up() -> None:
+    """Its record still says that it is to run, and another node may have its data by now."""
+
+    async def main() -> None:
+        runtime = Slow(LoopClock())
+        first = Bench(runtime)
+        async with first.working() as worker:
+            worker.take([an_assignment(1)])
+            await asyncio.sleep(1)
+            worker.take([])
+            await asyncio.sleep(30)
+        second, runtime.starts = Bench(runtime, first.store), 0
+        async with second.working() as worker:
+            await asyncio.sleep(30)
+            runtime.is_starting = False
+            worker.take([])
+            await asyncio.sleep(30)
+            assert (runtime.starts, await second.here()) == (0, [])
 
     run(main())
