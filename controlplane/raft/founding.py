@@ -171,14 +171,7 @@ def go_on_alone(
     members = _configuration(found)
     for other, known in members.items():
         if other != name and runs(other, known.address):
-            raise Conflict(
-                f"server {other} still runs at {known.address}: nothing was changed",
-                remedy=(
-                    "if a majority of the servers has its latest data, start those, and nothing is "
-                    "lost. Otherwise find the server with the newest data, which may be "
-                    f"{other} (see docs/install.md), stop all servers, and run this on that one"
-                ),
-            )
+            raise _still_runs(other, known.address, name)
     if broke_at and not noted:  # before the repair, which removes the evidence
         _note_break(disk, broke_at, had_gap=had_gap)
     postponed.carry_out()
@@ -205,6 +198,19 @@ def go_on_alone(
             remedy=AFTER_A_GAP if had_gap else _AFTER_A_BREAK,
         )
     return last
+
+
+def _still_runs(other: str, address: str, name: str) -> Conflict:
+    """The refusal for server *name*. Either of the two may have the newest data."""
+    return Conflict(
+        f"server {other} still runs at {address}: nothing was changed",
+        remedy=(
+            "if a majority of the servers has its latest data, start those, and nothing is lost. "
+            f"Otherwise find the server with the newest data, which may be {other} (see "
+            "docs/install.md), stop all servers, and run this on that one. If the others have "
+            f"returned to a snapshot, do not start {name} to compare: they would overwrite its data"
+        ),
+    )
 
 
 def _note_break(disk: Disk, index: int, *, had_gap: bool) -> None:
