@@ -103,7 +103,11 @@ UPDATE_CONFIG: Final[Table] = table(
     honoured("delay", "the wait between two steps"),
     honoured("failure_action", "`rollback` (default), `pause` or `continue`"),
     honoured("max_failure_ratio", "the share of replicas that may fail, from 0 to 1; default 0"),
-    honoured("monitor", "how long new replicas must stay ready; default 30s"),
+    honoured(
+        "monitor",
+        "how long new replicas must stay ready; default 30s. A drain waits as long, but at most a "
+        "minute, before it moves the last old ones",
+    ),
     honoured(
         "order",
         "default `start-first`; with volumes, binds, host ports, fixed addresses or the host's "
