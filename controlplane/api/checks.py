@@ -363,7 +363,7 @@ def check_volumes(state: State, app: AppKey, spec: AppSpec) -> None:
     else:
         remedy = (
             "without `name`, each app has its own volume in each environment. To use the existing "
-            "data, delete the other app first (its volumes stay) or share the volume with "
-            "`external: true`"
+            "data, delete the other app first: it stops, and its volumes stay. `external: true` "
+            "lets both write to the volume, which destroys the files of a database"
         )
     raise Conflict(found.why if running else f"{found.why}, which is scaled to 0", remedy=remedy)

@@ -66,8 +66,8 @@ def test_two_environments_do_not_write_to_one_volume(tmp_path: Path) -> None:
         "db would write to the volume pgdata of shop.db in the environment default",
         (
             "without `name`, each app has its own volume in each environment. To use the "
-            "existing data, delete the other app first (its volumes stay) or share the "
-            "volume with `external: true`"
+            "existing data, delete the other app first: it stops, and its volumes stay. "
+            "`external: true` lets both write to the volume, which destroys the files of a database"
         ),
     )
     assert serve(tmp_path, story) == [refusal, refusal]
