@@ -136,8 +136,8 @@ def replace(scope: Scope, *, old: str, new: str, yes: bool, timeout: float) -> N
     if gone is not None and not (begun and old == chosen.name):
         state = "answers and will be told to stop" if gone.healthy else "does not answer"
         confirm(
-            f"{old} {state}; {chosen.name} at {chosen.place.client} replaces it. The data "
-            f"folder of {old} can be deleted.",
+            f"{old} {state}; {chosen.name} at {chosen.place.client} replaces it. Keep the "
+            f"data folder of the former {old} until this command has succeeded.",
             yes=yes,
         )
 

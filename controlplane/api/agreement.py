@@ -241,7 +241,8 @@ def why_not_begun(beginning: Beginning) -> Unavailable:
     return Unavailable(
         f"a new cluster starts when all its servers have been started; missing: {missing}",
         remedy=(
-            f"start {missing}, or remove it from `servers` on all others; if the others are a "
-            "cluster already, start this server with `join` and add it there"
+            f"start {missing}, or remove it from `servers` on all others if it has no data: they "
+            "then start an empty cluster; if the others are a cluster already, start this server "
+            "with `join` and add it there"
         ),
     )
