@@ -1,6 +1,7 @@
 # PostgreSQL: a primary, and two standbys that follow it by streaming replication. Clients find the
-# primary with host=db1,db2,db3 target_session_attrs=read-write. When it is lost, make another
-# member the primary: orbctl exec db2/1 -- pg_ctl promote. The lost one returns as a standby.
+# primary with host=db1,db2,db3 target_session_attrs=read-write. When it is lost, make sure that
+# it no longer runs, and make another member the primary: orbctl exec db2/1 -- pg_ctl promote. The
+# lost one returns as a standby when it starts again.
 name: postgres
 
 x-member: &member
