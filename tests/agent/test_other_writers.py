@@ -184,7 +184,17 @@ def test_a_bind_may_lead_to_the_data_of_a_volume_or_through_a_link(tmp_path: Pat
 def test_a_service_of_swarm_must_be_removed_because_its_container_would_return() -> None:
     assert refused(NAMED, Labels={"com.docker.swarm.service.name": "shop_db"}) == (
         "the container shop-db-1 on this node still writes to shop_data, and two would damage the "
-        "data; `docker service rm shop_db` on a manager ends it, the data stays"
+        "data; `docker service rm shop_db` on a manager ends it, but deletes its anonymous volumes "
+        "unless you first run `docker create --volumes-from shop-db-1 app:v0 true` on this node"
+    )
+
+
+def test_a_container_that_is_removed_when_it_stops_would_take_its_data_along() -> None:
+    assert refused(NAMED, HostConfig={"AutoRemove": True}) == (
+        "the container shop-db-1 on this node still writes to shop_data, and two would damage the "
+        "data; `docker stop shop-db-1 && docker rm shop-db-1` there ends it, but deletes its "
+        "anonymous volumes unless you first run `docker create --volumes-from shop-db-1 app:v0 "
+        "true` on this node"
     )
 
 

@@ -177,8 +177,12 @@ def _refusal(other: Container, place: str) -> RuntimeFailure:
     service = (other["Config"].get("Labels") or {}).get(_SWARM_SERVICE)
     stop = f"docker stop {name} && docker rm {name}"
     remedy = f"`docker service rm {service}` on a manager" if service else f"`{stop}` there"
+    effect = ", the data stays"
+    if service or other["HostConfig"].get("AutoRemove"):
+        keep = f"docker create --volumes-from {name} {other['Config']['Image']} true"
+        effect = f", but deletes its anonymous volumes unless you first run `{keep}` on this node"
     return RuntimeFailure(
         f"the container {name} on this node still writes to {place}, and two would damage the "
-        f"data; {remedy} ends it, the data stays",
+        f"data; {remedy} ends it{effect}",
         temporary=True,
     )
