@@ -344,6 +344,32 @@ def test_a_volume_follows_the_data_of_its_engine_to_another_disk(
     assert (former / name).exists() is (situation != "moved")  # nothing is deleted
 
 
+def test_nobody_is_told_to_replace_moved_data_by_the_folder_that_it_has_left(
+    tmp_path: Path,
+) -> None:
+    """`rsync --remove-source-files` leaves the folders."""
+    name = OWNER.volume("default", "shop", "data")
+    former, new = (tmp_path / disk / VOLUMES_FOLDER / name for disk in ("old", "new"))
+    former.mkdir(parents=True)
+    new.mkdir(parents=True)
+    (new / "rows").touch()
+    engine = Relocated(tmp_path / "new", former.parent, 0)
+    engine.containers = []
+    volumes = Volumes(engine, OWNER, tmp_path / "volumes.json")
+
+    run(volumes.here())
+    assert volumes.trouble == (
+        f"do not delete {former}: a volume still leads there, although the engine's data is in "
+        f"{tmp_path / 'new'} now; scale its services to 0, and when their containers have ended, "
+        f"compare it with {new}. If it has the newest data, replace that folder by it; otherwise "
+        "rename it, and the volume gets that folder"
+    )
+
+    former.rename(former.with_name("aside"))
+    run(volumes.have(an_assignment(spec=a_task_spec(mounts=(a_volume(),)))))
+    assert engine.there == {name: new}
+
+
 class WithoutSizes(Left):
     """An engine that refuses the option `size`, as Docker does before 20.10."""
 

@@ -173,7 +173,7 @@ async def remove_former(engine: Engine, remove: Callable[[str], object], name: s
 async def left_behind(
     engine: Engine, volumes: Iterable[Volume], root: Path | None, owner: str
 ) -> str:
-    """A warning if a volume has its newest data in the former place of the engine's data; else
+    """A warning if a volume may have its newest data in the former place of the engine's data; else
     empty. *root* is the present folder of all volumes. Raises RuntimeFailure."""
     if root is None:
         return ""
@@ -185,9 +185,11 @@ async def left_behind(
         with contextlib.suppress(docker.errors.NotFound):  # a container has just been removed
             if await past_users(engine, volume, folder, owner) is None:
                 return (
-                    f"do not delete {former}: it has the newest data of a volume, although the "
-                    f"engine's data is in {root.parent} now; scale its services to 0, and when "
-                    f"their containers have ended, replace {folder} by it"
+                    f"do not delete {former}: a volume still leads there, although the engine's "
+                    f"data is in {root.parent} now; scale its services to 0, and when their "
+                    f"containers have ended, compare it with {folder}. If it has the newest "
+                    "data, replace that folder by it; otherwise rename it, and the volume gets "
+                    "that folder"
                 )
     return ""
 
