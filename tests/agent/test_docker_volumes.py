@@ -344,15 +344,34 @@ def test_a_volume_follows_the_data_of_its_engine_to_another_disk(
     assert (former / name).exists() is (situation != "moved")  # nothing is deleted
 
 
-def test_nobody_is_told_to_replace_moved_data_by_the_folder_that_it_has_left(
-    tmp_path: Path,
+@pytest.mark.parametrize(
+    ("left", "moved", "disk"),
+    [("", "rows", "new"), ("rows", "rows", "old"), ("", "", "old")],
+)
+def test_a_volume_leaves_a_former_place_that_has_only_folders(
+    tmp_path: Path, left: str, moved: str, disk: str
 ) -> None:
-    """`rsync --remove-source-files` leaves the folders."""
+    """`rsync --remove-source-files` leaves them. The service was scaled to 0."""
+    name = OWNER.volume("default", "shop", "data")
+    for place, file in (("old", left), ("new", moved)):
+        inner = tmp_path / place / VOLUMES_FOLDER / name / "base"
+        inner.mkdir(parents=True)
+        (inner / file).touch()
+    engine = Relocated(tmp_path / "new", tmp_path / "old" / VOLUMES_FOLDER, 0)
+    engine.containers = []
+    volumes = Volumes(engine, OWNER, tmp_path / "volumes.json")
+
+    run(volumes.have(an_assignment(spec=a_task_spec(mounts=(a_volume(),)))))
+    assert engine.there == {name: tmp_path / disk / VOLUMES_FOLDER / name}
+
+
+def test_users_are_told_to_compare_two_copies_of_which_no_container_tells(tmp_path: Path) -> None:
     name = OWNER.volume("default", "shop", "data")
     former, new = (tmp_path / disk / VOLUMES_FOLDER / name for disk in ("old", "new"))
     former.mkdir(parents=True)
     new.mkdir(parents=True)
     (new / "rows").touch()
+    (former / "lock").touch()
     engine = Relocated(tmp_path / "new", former.parent, 0)
     engine.containers = []
     volumes = Volumes(engine, OWNER, tmp_path / "volumes.json")

@@ -150,7 +150,9 @@ async def past_users(
         and _seconds(each["State"]["FinishedAt"]) < copied_at
         for each in seen
     )
-    return users if is_unused and (users or not await look_at(former, is_dir, former)) else None
+    if is_unused and (users or await look_at(f"{folder} or {former}", _is_left, folder, former)):
+        return users
+    return None
 
 
 async def remove_former(engine: Engine, remove: Callable[[str], object], name: str) -> None:
@@ -214,6 +216,21 @@ def _copied_at(folder: Path, former: Path) -> float | None:
         return None
     is_moved = is_dir(former.parent) and not exists(former)
     return math.inf if is_moved else folder.stat().st_ctime
+
+
+def _is_left(folder: Path, former: Path) -> bool:
+    """Whether the *former* folder is gone, or only *folder* has files. A move may leave folders."""
+    if not is_dir(former):
+        return True
+    with contextlib.suppress(OSError, RecursionError):
+        return _has_only_folders(former) and not _has_only_folders(folder)
+    return False
+
+
+def _has_only_folders(folder: Path) -> bool:
+    return all(
+        one.is_dir() and not one.is_symlink() and _has_only_folders(one) for one in folder.iterdir()
+    )
 
 
 def _device(volume: Volume) -> Path:
