@@ -16,6 +16,7 @@ x-pause: &pause { update_config: { failure_action: pause } }
 services:                                # a release changes one after the other: depends_on
   db1:
     <<: *member
+    # Remove FOUNDER after the first apply: a db1 without its data could become an empty primary.
     environment: { <<: *environment, FOUNDER: "yes" }
     volumes: ["db1:/var/lib/postgresql/data"]
     deploy: { <<: *pause, placement: { constraints: [node.hostname == n1] } }
