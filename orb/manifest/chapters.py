@@ -272,6 +272,8 @@ VOLUMES: Final = (
     "To move the engine's data to another disk, stop the engine, copy its folder, and start the",
     "engine with the copy. Volumes then use the copy too. If `orbctl status` warns not to delete a",
     "folder in the former place, a container may have written there after the copy was made.",
+    "If the former place has only folders left, the copy is used: files that were deleted there",
+    "since the copy then come back.",
     "If `orb-volumes` no longer has a disk of its own, remove its note from `disks` in the data",
     "folder of the agent. Until then, tasks with empty or new volumes wait for that disk.",
     "",
