@@ -365,6 +365,27 @@ def test_a_volume_leaves_a_former_place_that_has_only_folders(
     assert engine.there == {name: tmp_path / disk / VOLUMES_FOLDER / name}
 
 
+@pytest.mark.parametrize("content", ["link", "too deep to search"])
+def test_a_volume_stays_in_a_former_place_that_may_have_data(tmp_path: Path, content: str) -> None:
+    name = OWNER.volume("default", "shop", "data")
+    former, new = (tmp_path / disk / VOLUMES_FOLDER / name for disk in ("old", "new"))
+    former.mkdir(parents=True)
+    new.mkdir(parents=True)
+    (new / "rows").touch()
+    if content == "link":
+        (tmp_path / "empty").mkdir()
+        (former / "wal").symlink_to(tmp_path / "empty")
+    else:
+        for depth in range(1, 600):
+            (former / ("a/" * depth)).mkdir()
+    engine = Relocated(tmp_path / "new", former.parent, 0)
+    engine.containers = []
+    volumes = Volumes(engine, OWNER, tmp_path / "volumes.json")
+
+    run(volumes.have(an_assignment(spec=a_task_spec(mounts=(a_volume(),)))))
+    assert engine.there == {name: former}
+
+
 def test_users_are_told_to_compare_two_copies_of_which_no_container_tells(tmp_path: Path) -> None:
     name = OWNER.volume("default", "shop", "data")
     former, new = (tmp_path / disk / VOLUMES_FOLDER / name for disk in ("old", "new"))

@@ -70,6 +70,21 @@ def test_the_only_replica_of_a_service_is_spared_if_another_on_its_node_is_enoug
     assert decide_and_apply(state) == ([], [2])
 
 
+def test_a_global_service_does_not_count_as_a_single_replica() -> None:
+    single = a_service_spec("single", replicas=1, needs=some_resources(cpus=1, memory_mib=1))
+    state = a_state_with(
+        a_node("n1", cpus=2),
+        a_service("each", spec=replace(single, name="each", mode=Mode.GLOBAL)),
+        a_service("single", spec=single),
+        a_kind("high", 1, HIGH),
+        a_task(1, "each/1", node="n1"),
+        a_task(2, "single/1", node="n1"),
+        a_task(3, "high/1", priority=HIGH),
+    )
+
+    assert decide_and_apply(state) == ([], [1])
+
+
 def test_the_lowest_priority_makes_room_for_a_higher_one() -> None:
     state = a_state_with(
         a_node("n1", cpus=1),
