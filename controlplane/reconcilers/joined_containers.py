@@ -69,7 +69,7 @@ def joiners(survey: Survey) -> Iterator[CreateTasks | StopTasks]:
         beside = waiting or tuple(task.id for task in successors if task is not None)
         is_bound = any(cannot_follow(survey.state, task, beside) for task in living)
         is_bound = is_bound or closes_circle(survey.state, place, beside)
-        must_wait = survey.now < next_try_at(place) or cannot_stop(survey, found)
+        must_wait = survey.now < next_try_at(found) or cannot_stop(survey, found)
         if len(beside) < len(leaders) or is_bound or must_wait:
             continue
         stops = must_stop(survey, found)
