@@ -190,7 +190,8 @@ def _served_ms(survey: Survey, task: Task) -> int:
     if task.served_since is None:
         return 0
     if task.ready:
-        return survey.now - task.served_since if survey.now >= informed_at(survey) else PROVE_MS
+        since = task.ready_since or task.served_since
+        return survey.now - since if survey.now >= informed_at(survey) else PROVE_MS
     return (task.unready_since or (task.since if task.ended else survey.now)) - task.served_since
 
 

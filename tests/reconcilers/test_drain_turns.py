@@ -69,6 +69,32 @@ def test_a_successor_that_is_ready_and_then_fails_holds_up_the_others(web, how):
 
 
 @BOTH
+def test_the_time_in_which_a_successor_is_not_ready_does_not_count(web):
+    toy, began = started(web), {}
+
+    def flaps(task):
+        age_ms = toy.now - began.setdefault(task.id, toy.now)
+        is_ready = age_ms < 4_000 or 34_000 <= age_ms < 42_000
+        return Report(task=task.id, state=TaskState.RUNNING, ready=is_ready)
+
+    fails_on(toy, "n2", flaps)
+    drain(toy, "n1")
+    toy.run(150, 1_000)
+    assert left(toy) == ["web/2", "web/3"]
+
+
+def test_a_failing_sidecar_backs_off_also_after_a_failed_restart():
+    toy = started(replace(STARTS_FIRST, replicas=4), joining(replicas=4))
+    drain(toy, "n1")
+    fails_on(toy, "n2", failed, service="side")
+    toy.run(2, 1_000)
+    toy.do(RestartServices(app=SHOP))
+    toy.run(200, 2_000)  # raises if tasks are created without a pause
+    sidecars = (one for one in toy.state.tasks.values() if one.replica.service == "side")
+    assert [one.node for one in sidecars if one.ready] == ["n1"] * 4
+
+
+@BOTH
 def test_only_the_first_successor_is_watched(web):
     toy = started(web)
     drain(toy, "n1")
