@@ -321,9 +321,9 @@ class Runner:
             self.is_watching = False
 
     async def _stop(self) -> None:
-        self._record.publish(
-            replace(self._report, state=TaskState.STOPPING, ready=False, message=self._condemned)
-        )
+        if self._report.state is not TaskState.STOPPING:  # a retry keeps saying why it waits
+            stopping = replace(self._report, state=TaskState.STOPPING, ready=False)
+            self._record.publish(replace(stopping, message=self._condemned))
         await self._end_container()
         self._is_half_started = False
         await self._list_anew()

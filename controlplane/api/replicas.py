@@ -125,6 +125,8 @@ def state_reason(look: Look, task: Task) -> StateReason:
     if task.ended:
         return StateReason(task.message, task.message)
     said = (task.stop_reason if task.desired is Desired.STOP else "") or task.message
+    if task.state is TaskState.STOPPING and task.message not in said:
+        said += f"; {task.message}"  # why its node cannot end it yet
     return _joined(StateReason(said, said), _note_on_silent_node(look, task))
 
 

@@ -94,6 +94,20 @@ class Slow(FakeRuntime):
         return found
 
 
+def test_a_stop_that_is_repeated_keeps_saying_why_it_waits() -> None:
+    async def main() -> list[str]:
+        bench = Bench(Slow(LoopClock()))
+        async with bench.working() as worker:
+            worker.take([an_assignment(1)])
+            await asyncio.sleep(1)
+            worker.take([stopped(an_assignment(1))])
+            await asyncio.sleep(120)
+        reports = bench.reporter.history[1]
+        return [report.message for report in reports if report.state is TaskState.STOPPING]
+
+    assert run(main()) == ["", "no answer"]
+
+
 def test_the_next_agent_goes_on_waiting_for_the_start() -> None:
     async def main() -> None:
         runtime = Slow(LoopClock())

@@ -9,7 +9,7 @@ from controlplane.api.look import Filter
 from controlplane.api.names import Asked
 from controlplane.api.nodes import nodes
 from controlplane.api.releases import events, releases
-from controlplane.api.replicas import main_task, replicas
+from controlplane.api.replicas import main_task, replicas, state_reason
 from controlplane.api.services import services
 from controlplane.api.status import PROBLEMS_MAX, status
 from controlplane.dispatcher.callers import Claim
@@ -310,6 +310,22 @@ def test_what_a_deleted_service_still_runs_is_shown_until_it_has_stopped() -> No
     state.replicas_of_service.clear()
     (view,) = replicas(a_look(state), ALL)
     assert (view.name, view.state, view.message) == ("web/1", "stopping", "the app was deleted")
+
+
+@pytest.mark.parametrize(
+    ("state", "message", "shown"),
+    [
+        (TaskState.STOPPING, "no answer", "it is updated; no answer"),
+        (TaskState.STOPPING, "", "it is updated"),
+        (TaskState.RUNNING, "200 OK", "it is updated"),
+    ],
+)
+def test_a_task_that_is_told_to_stop_says_why_its_node_cannot_end_it(
+    state: TaskState, message: str, shown: str
+) -> None:
+    task = a_task(1, "web/1", node="n1", state=state, message=message)
+    task = replace(task, desired=Desired.STOP, stop_reason="it is updated")
+    assert state_reason(a_look(a_state_with(a_service(), task)), task).message == shown
 
 
 def test_releases_are_shown_newest_first_with_the_current_one_marked() -> None:
