@@ -12,12 +12,14 @@ from agent.runtime.base import Running, RuntimeFailure
 from agent.runtime.containers.images import Images
 from agent.runtime.containers.tasks import TaskContainers
 from agent.runtime.fake import FakeRuntime
+from orb.container import Hook
 from orb.ids import Millis, TaskId
 from orb.lifecycle import TaskState
 from orb.work import Assignment
 from tests.agent.builders import an_assignment
 from tests.agent.test_docker_tasks import OWNER, Listing, listed
 from tests.agent.test_worker import Bench, stopped
+from tests.factories import a_task_spec
 from tests.virtual_time import LoopClock, run
 
 SILENCE = RuntimeFailure("no answer", temporary=True)
@@ -147,5 +149,34 @@ def test_the_next_agent_does_not_start_a_task_that_the_servers_have_given_up() -
             worker.take([])
             await asyncio.sleep(30)
             assert (runtime.starts, await second.here()) == (0, [])
+
+    run(main())
+
+
+def test_a_task_that_ran_before_its_stop_is_no_unfinished_start() -> None:
+    class Lingering(FakeRuntime):
+        async def stop(self, task: TaskId, signal: str, grace_ms: Millis) -> None:
+            await asyncio.sleep(grace_ms / 1000)
+            await super().stop(task, signal, grace_ms)
+
+        async def list(self) -> Sequence[Running]:
+            return [replace(each, stopped=False) for each in await super().list()]
+
+    async def main() -> None:
+        runtime, spec = Lingering(LoopClock()), a_task_spec()
+        container = replace(spec.container, post_start=(Hook(command=("warm",)),))
+        made = an_assignment(1, spec=replace(spec, container=container))
+        first = Bench(runtime)
+        async with first.working() as worker:
+            worker.take([made])
+            await asyncio.sleep(5)
+            worker.take([stopped(made)])
+            await asyncio.sleep(1)
+        runtime.end(TaskId(1), 0)
+        second = Bench(runtime, first.store)
+        async with second.working():
+            await asyncio.sleep(5)
+        last = second.reporter.last(1)
+        assert (last.state, last.message, last.unseen) == (TaskState.STOPPED, "", True)
 
     run(main())

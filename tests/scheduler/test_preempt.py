@@ -85,6 +85,23 @@ def test_a_global_service_does_not_count_as_a_single_replica() -> None:
     assert decide_and_apply(state) == ([], [1])
 
 
+def test_the_only_replica_of_a_service_goes_before_one_with_a_higher_priority() -> None:
+    several = a_service_spec("several", replicas=2, needs=some_resources(cpus=1, memory_mib=1))
+    single = replace(several, name="single", replicas=1, priority=LOW)
+    state = a_state_with(
+        a_node("n1", cpus=3),
+        a_service("several", spec=several),
+        a_service("single", spec=single),
+        a_kind("high", 1, HIGH),
+        a_task(1, "several/1", node="n1"),
+        a_task(2, "several/2", node="n1"),
+        a_task(3, "single/1", node="n1", priority=LOW),
+        a_task(4, "high/1", priority=HIGH),
+    )
+
+    assert decide_and_apply(state) == ([], [3])
+
+
 def test_the_lowest_priority_makes_room_for_a_higher_one() -> None:
     state = a_state_with(
         a_node("n1", cpus=1),
