@@ -20,6 +20,7 @@ from controlplane.scheduler.filters import (
 from controlplane.scheduler.placement_request import Demand, PlacementRequest
 from controlplane.scheduler.room import Room
 from controlplane.state.indexes import spec_key
+from orb.lifecycle import Availability
 
 STOP_FIRST: Final = "let the old task stop first (`order: stop-first` in `update_config`)"
 EMPTY: Final = (
@@ -117,7 +118,7 @@ def _smallest_change(
 
     With equal numbers, the node that lacks least is used, then the one that the scheduler prefers.
     Nodes that meet the constraints, also those of its companions, come before all others: these may
-    tie a task to its data.
+    tie a task to its data. Among them, the closed node that the replica is leaving comes last.
     """
     if not len(broken) and request.home is None:
         return "add a node"
@@ -126,14 +127,26 @@ def _smallest_change(
         return f"bring {request.home} back{EMPTY if has_data else ''}"
     met = (CONSTRAINTS.admits(room, each, at) for each in (request, *request.companions))
     excluded = sum((~mask for mask in met if mask is not None), np.zeros_like(broken))
+    left = _being_left(room, request, at)
     nearest = np.lexsort(
-        (room.keys(request.demand)[at], _missing(room, request, at), broken, excluded)
+        (room.keys(request.demand)[at], _missing(room, request, at), broken, left, excluded)
     )
     place = int(nearest[0])
     rules = [rule for rule, objects in objecting if objects[place]]
     row = at.start + place
     remedies = dict.fromkeys(rule.remedy(room, request, row) for rule in rules)
-    return listed(list(remedies)) or "nothing: there is room now"
+    change = listed(list(remedies)) or "nothing: there is room now"
+    return f"add a node that suits it, or {change}" if left[place] else change
+
+
+def _being_left(room: Room, request: PlacementRequest, at: slice) -> Mask:
+    """The cordoned or drained nodes where the replica still runs, if it could run on others. They
+    were probably closed so that it leaves."""
+    mask: Mask = np.zeros(at.stop - at.start, np.bool_)
+    for name in request.current_nodes if request.home is None else ():
+        if (row := room.candidates.row_of.get(name)) is not None:
+            mask[row] = room.candidates.nodes[row].availability is not Availability.ACTIVE
+    return mask
 
 
 def _has_it_itself(room: Room, request: PlacementRequest, at: slice) -> bool:

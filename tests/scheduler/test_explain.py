@@ -223,6 +223,24 @@ def test_an_avoided_node_is_not_chosen_and_that_is_said() -> None:
     )
 
 
+@pytest.mark.parametrize("closed", [Availability.CORDONED, Availability.DRAINING])
+@pytest.mark.parametrize(
+    ("others", "change"),
+    [
+        ([], "add a node that suits it, or uncordon n1."),
+        ([a_node("n2", cpus=0.5)], "add 0.5 CPU to n2, or reserve 0.5 CPU less."),
+        ([a_node("n2", availability=Availability.CORDONED)], "uncordon n2."),
+    ],
+)
+def test_the_node_that_a_replica_is_leaving_is_the_last_choice(
+    closed: Availability, others: list[Record], change: str
+) -> None:
+    old = a_node("n1", availability=closed), a_task(1, "web/1", node="n1")
+    why = why_pending(needing(some_resources(cpus=1)), *old, *others)
+
+    assert why.partition("To place it: ")[2] == change
+
+
 def test_a_node_that_breaks_two_rules_needs_two_changes() -> None:
     spec = needing(some_resources(cpus=8))
 
