@@ -24,10 +24,20 @@ def ends_unlike_before(state: State, place: Place) -> bool:
     served_ms = last.since - (last.served_since or last.since)
     if not has_succeeded(last) or served_ms > max(watch_ms(service), PROVE_MS):
         return False
+    return _kept_running(state, place) and not is_awaited(state, service)
+
+
+def _kept_running(state: State, place: Place) -> bool:
+    """Whether a good version has served here without ending. Before an untried one, it is enough
+    that it has completed nowhere: of a drained node, only completed tasks are kept."""
+    service = place.service
     tasks = (*place.wanted, *place.stopping, *place.ended)
     old = [task for task in tasks if _is_of_good_version(state, service, task)]
-    has_served = any(task.served_since and not ended_by_itself(task) for task in old)
-    return has_served and not any(map(has_succeeded, old)) and not is_awaited(state, service)
+    if old or not service.untried_after:
+        has_served = any(task.served_since and not ended_by_itself(task) for task in old)
+        return has_served and not any(map(has_succeeded, old))
+    others = (task for one in state.replicas_in(service.key) for task in state.tasks_in(one.key))
+    return not any(has_succeeded(one) and one.revision <= service.untried_after for one in others)
 
 
 def _is_of_good_version(state: State, service: Service, task: Task) -> bool:

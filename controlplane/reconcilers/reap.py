@@ -150,13 +150,14 @@ def _may_return_as_it_was(survey: Survey, place: Place) -> bool:
 def _records_completed_work(survey: Survey, place: Place) -> bool:
     """Whether the replica has completed and is not started again. A service that publishes ports
     can do that too, if it is only restarted after failures. During a rollout, the older revision
-    counts too, and the one that the newest has not replaced yet: they may return to the node."""
+    counts too, and the one that the newest has not replaced yet: they may return to the node.
+    Any revision counts until an untried one has been compared with it."""
     spec = place.service.spec
     is_meant = place.last is not None and is_meant_to_end(spec, place.last)
     if is_meant and has_completed(place, survey.now):
         return True
     stay = (retained_revision(survey.state, place.service), place.service.opened)
-    same = (task for task in place.ended if task.revision in stay)
+    same = (task for task in place.ended if task.revision in stay or place.service.untried_after)
     return any(has_completed_work(spec, task) for task in same)
 
 

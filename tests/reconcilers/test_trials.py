@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from controlplane.api.rollouts import under_way
-from controlplane.state.commands import ApplyApp, SetLabels, UndoRelease
+from controlplane.state.commands import ApplyApp, RegisterNode, SetLabels, UndoRelease
 from controlplane.state.tables import RELEASES_PER_APP_MAX, State, Task
 from orb.contents import FileKind
 from orb.ids import Millis, NodeName
@@ -25,7 +25,7 @@ from orb.spec import (
 from orb.work import Report
 from tests.api.looks import a_look
 from tests.api.test_rollouts import ALL
-from tests.factories import a_grant, an_app_with_files, with_files
+from tests.factories import a_grant, an_app_with_files, some_facts, with_files
 from tests.reconcilers.settling import Toy, failed
 from tests.reconcilers.test_failed_moves import PORTS, THREE_TIMES, exits
 from tests.reconcilers.test_new_secrets import set_secret
@@ -96,19 +96,49 @@ def test_a_broken_version_is_rolled_back(*, order: UpdateOrder, is_drained: bool
     assert said == [f"shop: release 3: web rolled back to 1: {why}"]
 
 
-def test_a_server_that_ends_with_exit_code_0_is_rolled_back() -> None:
-    def server(image: str) -> ServiceSpec:
-        spec = agent(image)
-        return replace(spec, restart=THREE_TIMES, task=replace(spec.task, ports=PORTS))
+def server(image: str) -> ServiceSpec:
+    spec = agent(image)
+    return replace(spec, restart=THREE_TIMES, task=replace(spec.task, ports=PORTS))
 
-    toy = a_toy(server("app:v1"))
-    toy.silent[:] = toy.state.nodes
+
+@pytest.mark.parametrize("is_drained", [False, True])
+def test_a_server_that_ends_with_exit_code_0_is_rolled_back(*, is_drained: bool) -> None:
+    toy = drained(server("app:v1")) if is_drained else a_toy(server("app:v1"))
+    toy.silent[:] = () if is_drained else toy.state.nodes
     toy.run(5)
     toy.apply_app(server("app:v2"))
     toy.run(600, 60_000)
     assert toy.release() == (2, S.DONE, "")
     toy.behaviour = lambda task: exits(task) if task.revision == 2 else None
     come_back(toy, 60)
+    assert (toy.release(), serving(toy)) == ((3, S.DONE, ""), GOOD)
+
+
+@pytest.mark.parametrize("first", ["n1", "new"])
+def test_it_stays_if_the_version_before_has_completed_too(first: str) -> None:
+    toy = Toy(behaviour=exits)
+    toy.apply_app(server("app:v1"))
+    toy.run(60, 5_000)
+    set_all(toy, Availability.DRAINING)
+    toy.run(5)
+    release(toy, server("app:v2"))
+    toy.run(600, 60_000)
+    toy.do(RegisterNode(facts=some_facts(first)))
+    toy.set_availability(first, Availability.ACTIVE)
+    toy.run(10)
+    come_back(toy)
+    assert (toy.release(), toy.state.services[WEB].untried_after) == ((2, S.DONE, ""), 0)
+
+
+def test_a_drain_during_the_trial_proves_nothing() -> None:
+    toy = drained(server("app:v1"))
+    release(toy, server("app:v2"))
+    toy.behaviour = lambda task: exits(task) if task.revision == 2 else None
+    toy.set_availability("n1", Availability.ACTIVE)
+    toy.run(10)
+    toy.set_availability("n1", Availability.DRAINING)
+    toy.run(10)
+    come_back(toy)
     assert (toy.release(), serving(toy)) == ((3, S.DONE, ""), GOOD)
 
 
