@@ -53,7 +53,7 @@ class Look:
     ports: Mapping[TaskId, Ports] = field(default_factory=dict)
     """Which ports of the databases on silent nodes answer; only the leader knows."""
     watching_since: Millis = Millis(0)
-    """Since when this leader has watched releases itself."""
+    """Since when this leader has watched releases and moves itself."""
     arrived_at: Millis = Millis(0)
     patience: int = 1
     """This and `arrived_at` are as in the leader's `View`."""
@@ -106,7 +106,8 @@ class Look:
         tasks. It is made again if the state changes while a long list is sent."""
         if self.state.index not in self._surveys:
             self._surveys.clear()
-            self._surveys[self.state.index] = survey_of(View(state=self.state), self.now)
+            view = View(state=self.state, watching_since=self.watching_since)
+            self._surveys[self.state.index] = survey_of(view, self.now)
         return self._surveys[self.state.index]
 
     def with_data_on(self, node: NodeName) -> list[ReplicaKey]:

@@ -6,6 +6,7 @@ from typing import Final
 
 from controlplane.api.closed_databases import kept_on
 from controlplane.api.idle_data import with_databases, with_former_data, with_idle_data
+from controlplane.api.late_moves import why_they_stay
 from controlplane.api.look import Filter, Look, amounts, option_for
 from controlplane.api.mesh import mesh_of, why_without_blocks
 from controlplane.api.moving_databases import moves
@@ -13,7 +14,7 @@ from controlplane.api.traffic import troubles_of_node
 from controlplane.api.unreached_nodes import unreached_nodes
 from controlplane.reconcilers.arrivals import Arrival
 from controlplane.reconcilers.drain import is_awaited, why_it_is_kept, why_successor_fails
-from controlplane.reconcilers.replica_tasks import Place, is_over, place_of
+from controlplane.reconcilers.replica_tasks import is_over, place_of
 from controlplane.reconcilers.replicas import kept_as_surplus
 from controlplane.scheduler.process_nodes import PROCESSES
 from controlplane.state import colocation, homes
@@ -243,21 +244,12 @@ def _held_by_tasks(look: Look, tasks: Sequence[Task]) -> Iterator[str]:
     for key in dict.fromkeys(task.replica.owner for task in tasks):
         held, surplus = look.held_up_in(key), kept_as_surplus(look.survey, key)
         if stay := [task for task in tasks if task.replica in held]:
-            late = held[stay[0].replica]
-            name, how = late.replica.key.name, _how_it_is_late(look, late)
-            yield f"{key.app}.{name} {how}, so Orb does not stop {_names(stay)}"
+            yield why_they_stay(look.survey, held[stay[0].replica], _names(stay))
         if stay := [task for task in tasks if task.replica in surplus]:
             yield (
                 f"{key.app}.{surplus[stay[0].replica].name} has ended for good, so Orb keeps the "
                 f"surplus {_names(stay)}: {_restart(look, key)} starts it again"
             )
-
-
-def _how_it_is_late(look: Look, place: Place) -> str:
-    if not (ready := [task for task in place.wanted if task.ready]):
-        return "does not serve again"
-    is_old = any(map(look.survey.is_leaving, ready))
-    return "has not moved yet" if is_old else "has not served for long enough since its move"
 
 
 def _restart(look: Look, key: ServiceKey) -> str:

@@ -182,21 +182,43 @@ def _watch_ms(service: Service) -> int:
 def _has_lasted(survey: Survey, task: Task) -> bool:
     """Whether the task is ready, and has served for as long as a move is watched."""
     monitor_ms = survey.state.services[task.replica.owner].spec.update.monitor_ms
-    return survey.is_proven(task) and _served_ms(survey, task) >= min(monitor_ms, WATCH_MAX_MS)
+    return survey.is_proven(task) and _ready_ms(survey, task) >= min(monitor_ms, WATCH_MAX_MS)
 
 
-def _served_ms(survey: Survey, task: Task) -> int:
-    """How long it has served. The time without a leader counts once the nodes have reported."""
-    if task.served_since is None:
+def _ready_ms(survey: Survey, task: Task) -> int:
+    """How long it has now been ready without a break, once the nodes have reported."""
+    if task.ready_since is None:
         return 0
-    if task.ready:
-        since = task.ready_since or task.served_since
-        return survey.now - since if survey.now >= informed_at(survey) else PROVE_MS
-    return (task.unready_since or (task.since if task.ended else survey.now)) - task.served_since
+    is_known = survey.now >= informed_at(survey)
+    return _watched_ms(survey, task.ready_since, survey.now) if is_known else PROVE_MS
+
+
+def _was_ready_ms(survey: Survey, task: Task) -> int:
+    """The longest of its past unbroken times of readiness."""
+    if task.was_ready_since is not None:
+        return _watched_ms(survey, task.was_ready_since, task.was_ready_since + task.was_ready_ms)
+    if task.ready or task.served_since is None:
+        return 0
+    end = task.since if task.ended else survey.now  # older rules have recorded no breaks
+    return _watched_ms(survey, task.served_since, end)
+
+
+def _watched_ms(survey: Survey, began: int, end: int) -> int:
+    """The length of a period. It begins anew if the leader has changed or its clock has jumped
+    within it: its two times are then not of one clock, and nobody may have watched."""
+    anew = survey.view.watching_since
+    return end - (anew if began < anew <= end else began)
+
+
+def flaps(task: Task) -> bool:
+    """Whether the task has become ready more than once."""
+    if task.served_since is None or task.unready_since is None:
+        return False
+    return task.ready or task.was_ready_ms < task.unready_since - task.served_since
 
 
 def _last_that_worked(survey: Survey, place: Place, enough_ms: int) -> Task | None:
-    """The newest task that serves for *enough_ms*, has served for a while, or served until Orb gave
+    """The newest task that is ready for *enough_ms*, once was for a while, or served until Orb gave
     it up."""
 
     def has_worked(task: Task) -> bool:
@@ -204,7 +226,7 @@ def _last_that_worked(survey: Survey, place: Place, enough_ms: int) -> Task | No
             return False
         if not (task.wanted or ended_by_itself(task)):
             return True
-        return _served_ms(survey, task) >= max(enough_ms, 0 if task.ready else GETS_READY_MS)
+        return _ready_ms(survey, task) >= enough_ms or _was_ready_ms(survey, task) >= WATCH_MAX_MS
 
     worked = filter(has_worked, (*place.ended, *place.stopping, *place.wanted))
     return max(worked, key=lambda task: (task.wanted, task.id), default=None)
@@ -236,7 +258,8 @@ def is_late(survey: Survey, place: Place) -> bool:
         return any(is_overdue(survey, place.service, task) for task in place.wanted[1:])
     last = _last_that_worked(survey, place, _watch_ms(place.service)) or tasks[0]
     is_starting = any(task.node and task.state is not TaskState.RUNNING for task in place.wanted)
-    return survey.now - last.since > (STARTS_MS if is_starting or place.stopping else GETS_READY_MS)
+    allowed_ms = STARTS_MS if is_starting or place.stopping else GETS_READY_MS
+    return _watched_ms(survey, last.since, survey.now) > allowed_ms
 
 
 def is_overdue(survey: Survey, service: Service, new: Task) -> bool:

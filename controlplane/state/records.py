@@ -63,6 +63,10 @@ class Task:
     """When it was ready for the first time."""
     unready_since: Millis | None = None
     """When it last stopped being ready without ending."""
+    was_ready_since: Millis | None = None
+    """When the longest of its past unbroken times of readiness began."""
+    was_ready_ms: int = 0
+    """How long that lasted."""
     message: str = ""
     exit_code: int | None = None
     oom_killed: bool = False

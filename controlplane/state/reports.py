@@ -24,12 +24,13 @@ from controlplane.state.drafts import changed
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import State, Task
 from controlplane.state.tasks import lose_these
+from orb.ids import Millis
 from orb.lifecycle import TERMINAL, Actor, Desired, TaskState, may_move
 from orb.work import MESSAGE_CHARACTERS_MAX, Report
 
 STOPPED_SINCE_COPY: Final = "it was stopped before the servers were restored"
 UNREADY_RULES: Final = 3
-"""Since these rules, a task has the time at which it stopped being ready."""
+"""Since these rules, a task records when it stopped being ready, and how long it had been."""
 KILLED_RULES: Final = 3
 """Since these rules, the event of a stop says if the task had to be killed."""
 EXIT_KILLED: Final = 137
@@ -74,13 +75,19 @@ def _store(state: State, stamp: Stamp, before: Task, after: Task, seen: Report) 
     """Store the changed task, and what it means for its replica."""
     if has_looked := replicas.has_only_looked(state, after, seen):
         after = changed(after, desired=Desired.STOP)  # so that no restart policy applies to it
-    if before.ready and not after.ready and not after.ended and state.rules >= UNREADY_RULES:
-        after = changed(after, unready_since=stamp.now)
+    if before.ready_since is not None and not after.ready and state.rules >= UNREADY_RULES:
+        after = _no_longer_ready(after, before.ready_since, stamp.now)
     indexes.put_task(state, after)
     is_to_blame = not seen.unseen
     replicas.note(state, stamp, before, after, is_to_blame=is_to_blame, is_attempt=not has_looked)
     path_reports.note(state, stamp, after, seen)
     path_reports.tell(state, stamp, before, after, seen)
+
+
+def _no_longer_ready(task: Task, since: Millis, now: Millis) -> Task:
+    if task.was_ready_since is None or now - since > task.was_ready_ms:
+        task = changed(task, was_ready_since=since, was_ready_ms=max(0, now - since))
+    return task if task.ended else changed(task, unready_since=now)
 
 
 def _is_news(task: Task, seen: Report) -> bool:

@@ -112,12 +112,12 @@ def test_none_is_watched_if_a_replica_stays(web):
     assert left(toy) == []
 
 
-def test_a_new_leader_lets_the_nodes_report_first():
+def test_a_new_leader_watches_again():
     toy = started(STOPS_FIRST)
     drain(toy, "n1")
     toy.run(4, 2_000)
     toy.now = toy.leading_since = toy.now + 60_000
-    toy.run(4, 2_000)
+    toy.run(28, 2_000)
     assert left(toy) == ["web/2", "web/3"]
     toy.run(6, 2_000)
     assert left(toy) == []
