@@ -284,7 +284,7 @@ def _of_refused_agents(look: Look) -> Iterator[str]:
         yield (
             "the servers have lost changes, as after a return to a snapshot, so no node gets "
             f"orders and all keep their tasks. These nodes have obeyed newer data: {names}. If a "
-            "server has that data, do not start it now: this leader would overwrite it. Stop all "
+            "server has that data, do not start it now: this leader can overwrite it. Stop all "
             "servers, and run `orb-server recover` on that one; see docs/install.md. Otherwise run "
             "it on this leader: services then return to their former releases, and newer ones "
             "end. That also happens if you restart or stop these agents, but then a database with "

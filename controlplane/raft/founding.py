@@ -208,7 +208,7 @@ def _still_runs(other: str, address: str, name: str) -> Conflict:
             "if a majority of the servers has its latest data, start those, and nothing is lost. "
             f"Otherwise find the server with the newest data, which may be {other} (see "
             "docs/install.md), stop all servers, and run this on that one. If the others have "
-            f"returned to a snapshot, do not start {name} to compare: they would overwrite its data"
+            f"returned to a snapshot, do not start {name} to compare: they can overwrite its data"
         ),
     )
 

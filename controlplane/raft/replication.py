@@ -8,7 +8,7 @@ import math
 from typing import Final
 
 from controlplane.raft.core import Core, Kind, Phase, Progress, RaftState
-from controlplane.raft.log import NotMember
+from controlplane.raft.history import History
 from controlplane.raft.messages import STILL_ARRIVING, Append, AppendReply, SnapshotReply
 from controlplane.raft.segments import REMEDY
 from orb.errors import StorageDamaged
@@ -189,7 +189,7 @@ class Replication(Core):
         return progress.match if progress else 0
 
 
-class Receiver(Core):
+class Receiver(History):
     """The part of a server that receives entries from the leader."""
 
     def __init__(self) -> None:
@@ -219,8 +219,8 @@ class Receiver(Core):
 
     def on_append(self, peer: str, message: Append) -> None:
         """Check the append, truncate only at a conflict, append, and reply when it is durable."""
-        if self._lacks_committed(peer, message):
-            self.fail(self._apart(peer))
+        if self.lacks_committed(peer, message):
+            self.fail(self.apart(peer))
             return
         if message.term < self.term:
             self._refuse_former_leader(peer, message)
@@ -256,34 +256,6 @@ class Receiver(Core):
         if peer in self.known:  # a leader from before a recovery ignores that answer
             self.tell_removed(peer)
 
-    def _lacks_committed(self, peer: str, message: Append) -> bool:
-        """Whether the leader lacks an entry that this server has committed: one of the two has
-        continued alone, or from an old copy."""
-        if self.commit_index < self.agreed_alone and message.term < self.journal.last_term:
-            return not self._is_left_behind(peer, message)  # its log cannot have our last entry
-        if message.term < self.term:
-            return False
-        count = min(len(message.entries), self.commit_index - message.prev_index)
-        if count < 0:  # its entry comes after ours, and terms only grow
-            return message.prev_term < (self.journal.term_at(self.commit_index) or 0)
-        theirs = message.entries[count - 1][0] if count else message.prev_term
-        held = self.journal.term_at(message.prev_index + count)
-        if held is not None:
-            return theirs != held
-        newest = self.journal.term_at(self.journal.first_index)
-        return newest is not None and theirs > newest  # it is in the snapshot; terms only grow
-
-    def _is_left_behind(self, peer: str, message: Append) -> bool:
-        """Whether this server may continue alone beside a leader of an earlier term.
-
-        Never before it has led: after a mistaken `recover`, it would end a working cluster. Later
-        it may if that leader has committed nothing without it, like one that was paused and
-        removed meanwhile, or if it was recovered from that leader's cluster.
-        """
-        has_led = self.voted_for == self.name
-        has_all = self.journal.term_at(message.commit) == message.term
-        return has_led and (has_all or self.around.expected_by(peer) not in {"", self.identity})
-
     def follow(self, peer: str, term: int) -> None:
         """Follow *peer*, which leads in *term*; the term is not older than ours."""
         if term > self.term or self.state != RaftState.FOLLOWER or self.leader != peer:
@@ -308,7 +280,7 @@ class Receiver(Core):
                 continue
             if held is not None:
                 if self.commit_index < index <= self.agreed_alone:
-                    self.fail(self._apart(peer))
+                    self.fail(self.apart(peer))
                     return False
                 if index <= self.commit_index:
                     self.fail(
@@ -345,22 +317,3 @@ class Receiver(Core):
             self.disk_full,
         )
         self.send(peer, reply)
-
-    def _apart(self, leader: str) -> NotMember:
-        """*leader* leads a cluster that lacks changes which this server has committed."""
-        name = self.name
-        former = recover = ""
-        if self.voters != [name]:
-            former = (
-                f"if {leader} is left over from a former cluster, stop the servers of that one for "
-                f"good and start {name} again. Otherwise, "
-            )
-            recover = f"run `orb-server recover` on {name}, "
-        return NotMember(
-            f"server {leader} leads a cluster that lacks changes which only server {name} has",
-            remedy=(
-                f"{former}to keep the data of {name}, stop all other servers for good, {recover}"
-                f"then start {name}; to keep theirs, empty the folder of {name}, start it with "
-                f"`join`, and run `orbctl server replace {name} {name}=HOST`"
-            ),
-        )

@@ -103,6 +103,7 @@ class Server(Elections, Founding, Receiver, Reads, Purge):
         self.commit_index = self.last_applied = index
         self.start_config(index, found.snapshot.config if found.snapshot else bootstrap)
         self.commit_index = max(index, self.last_config_alone())
+        self.recall_committed()
         self.choose_first_request()
         self.reset_election_timer()
 
@@ -263,6 +264,7 @@ class Server(Elections, Founding, Receiver, Reads, Purge):
             self.resend_pieces(now)
         self.read_tick(now)
         self._write(now)
+        self.mark_committed(now)
         self.compact(now)
         return min(due, self._time_limits(now))
 

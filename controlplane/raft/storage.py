@@ -4,6 +4,7 @@ import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
+from controlplane.raft.commit_mark import CommitMark, read_mark, write_mark
 from controlplane.raft.disk import Disk
 from controlplane.raft.log import Cut
 from controlplane.raft.segments import (
@@ -130,6 +131,14 @@ class Storage:
         """
         self._disk.write(file, 0, f"orb-raft 1 {identity}\n".encode())
         self._disk.sync(file)
+
+    def commit_mark(self, identity: str) -> CommitMark:
+        """What was last known to be committed."""
+        return read_mark(self._disk, identity)
+
+    def mark_committed(self, identity: str, mark: CommitMark) -> None:
+        """Replace that; called by the thread for snapshots. Raises OSError."""
+        write_mark(self._disk, identity, mark)
 
     def append(self, records: Sequence[Record]) -> None:
         """Make *records* durable, all or none. Raises OSError."""

@@ -54,4 +54,4 @@ async def test_a_former_leader_leaves_the_answer_to_the_log() -> None:
 async def test_status_keeps_users_from_starting_the_server_with_the_newer_data() -> None:
     look = await Reverted(a_cluster(member(1))).look()
     (problem,) = (one for one in status(look, Filter()).problems if "lost changes" in one)
-    assert "do not start it now: this leader would overwrite it. Stop all servers" in problem
+    assert "do not start it now: this leader can overwrite it. Stop all servers" in problem

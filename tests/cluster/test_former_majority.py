@@ -1,6 +1,7 @@
 """A recovered server keeps running beside its former majority, and reports it. Its agents
 refuse that majority."""
 
+import asyncio
 import shutil
 import subprocess
 import sys
@@ -8,7 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.harness import ROOT, Cluster, a_cluster, free_port, patiently
+from controlplane.main import EXIT_NOT_MEMBER
+from controlplane.raft.commit_mark import COMMITTED
+from tests.cluster.harness import PATIENCE_SECONDS, ROOT, Cluster, a_cluster, free_port, patiently
 from tests.cluster.test_backup import applied, copy_running, recovered
 
 pytestmark = [pytest.mark.slow]
@@ -151,3 +154,37 @@ async def test_a_server_that_has_returned_to_a_snapshot_is_obeyed_only_after_a_r
         recovered(cluster, "s1")
         cluster.start("s1")
         await sessions_exceed(cluster, sessions)
+
+
+async def test_an_intact_server_keeps_its_data_beside_a_majority_from_a_snapshot(
+    tmp_path: Path,
+) -> None:
+    def is_marked(index: int) -> bool:
+        return int((tmp_path / "s3" / COMMITTED).read_text().split()[0]) >= index
+
+    with a_cluster(tmp_path) as cluster:
+        await store(cluster, "before")
+        await cluster.digests_agree()
+        for name in ("s1", "s2"):
+            copy_running(tmp_path / name, tmp_path / f"copy of {name}")
+        await store(cluster, "late")
+        index = int((await cluster.digests_agree()).split()[0])
+        await patiently(lambda: asyncio.to_thread(is_marked, index))
+        cluster.kill(*cluster.names)
+        for name in ("s1", "s2"):
+            shutil.rmtree(tmp_path / name)
+            (tmp_path / f"copy of {name}").rename(tmp_path / name)
+        cluster.start("s1", "s2")
+        await store(cluster, "theirs", "s1", "s2")
+
+        cluster.start("s3")
+
+        assert cluster.processes.pop("s3").wait(PATIENCE_SECONDS) == EXIT_NOT_MEMBER
+        assert "lacks changes which only server s3 has" in cluster.log("s3")
+        cluster.kill("s1", "s2")
+        recovered(cluster, "s3")
+        cluster.start("s3")
+        cluster.names = ("s3",)
+        await store(cluster, "own")
+        listed = (await cluster.orbctl("secret", "ls"))[1].splitlines()[1:]
+        assert [line.split()[1] for line in listed] == ["before", "late", "own"]

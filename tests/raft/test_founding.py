@@ -181,7 +181,7 @@ def test_a_refused_recovery_does_not_give_up_the_data_of_the_server_that_runs() 
         "if a majority of the servers has its latest data, start those, and nothing is lost. "
         "Otherwise find the server with the newest data, which may be s2 (see docs/install.md), "
         "stop all servers, and run this on that one. If the others have returned to a snapshot, "
-        "do not start s1 to compare: they would overwrite its data"
+        "do not start s1 to compare: they can overwrite its data"
     )
 
 

@@ -22,6 +22,7 @@ def log_of(world, host, heard=()):
     """A log whose server is simulated."""
     transport = Mock(configured=dict.fromkeys(world.hosts), connected=host.server.around.connected)
     transport.certificate_ends.return_value = None
+    transport.wrong_dates.return_value = ""
     log = ClusterLog(Mock(), "", transport, Mock(), [])
     log._server, log._loop = host.server, SimpleNamespace(time=host.server.around.clock)
     log._opened_at, log._heard = 0, {one.name: log._loop.time() for one in heard}
@@ -101,8 +102,8 @@ async def test_an_election_after_the_grace_is_not_reported_as_one_that_fails():
     world, leader = settled(1, 1_000)
     stall(world, [leader], 60)
     errors, others = set(), followers(world, leader)
-    for _ in range(250):
-        world.run(0.02)
+    for _ in range(2_500):
+        world.run(0.002)  # an election may take only a few milliseconds
         statuses = [status_of(world, host, heard=others) for host in others]
         errors |= {type(why_not_here(one)) for one in statuses if one.leader is None}
     assert errors == {NotLeader}

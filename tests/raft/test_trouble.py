@@ -365,5 +365,6 @@ def test_a_member_that_a_former_cluster_stops_is_told_how_to_keep_its_own() -> N
         "if s9 is left over from a former cluster, stop the servers of that one for good and start "
         "s1 again. Otherwise, to keep the data of s1, stop all other servers for good, run "
         "`orb-server recover` on s1, then start s1; to keep theirs, empty the folder of s1, start "
-        "it with `join`, and run `orbctl server replace s1 s1=HOST`"
+        "it with `join`, and run `orbctl server replace s1 s1=HOST` (without a majority there, "
+        "see `orb-server recover` in docs/install.md)"
     )
