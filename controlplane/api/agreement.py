@@ -89,6 +89,8 @@ def _of_member(agreement: LogStatus, member: Member) -> Iterator[str]:
         )
     elif member.too_old:
         yield too_old(member)
+    elif not member.healthy and member.wrong_dates:
+        yield _of_dates(member)
     elif not member.healthy:
         yield f"server {member.name} does not answer"
     elif member.role is Role.LEARNER:
@@ -99,6 +101,10 @@ def _of_member(agreement: LogStatus, member: Member) -> Iterator[str]:
             f"server {member.name} is still receiving the state and stores no changes yet: "
             "wait for it before you stop another server"
         )
+
+
+def _of_dates(member: Member) -> str:
+    return f"server {member.name} cannot be reached: {member.wrong_dates}"
 
 
 def _of_disk(agreement: LogStatus, member: Member) -> Iterator[str]:
@@ -149,14 +155,22 @@ def why_not_here(status: LogStatus) -> Unavailable:
             remedy="run `orbctl server add NAME=HOST` for that cluster to add it",
         )
     if status.beginning is not None:
-        return why_not_begun(status.beginning)
+        return _with_dates(why_not_begun(status.beginning), status.members)
     if status.leader is not None and status.quorum:
         return NotLeader(status.leader)
     voters = [one for one in status.members if one.role is not Role.LEARNER]
     if 2 * sum(one.healthy for one in voters) <= len(voters):
-        return _no_majority(voters)
+        return _with_dates(_no_majority(voters), voters)
     is_overdue = status.silent_s > ELECTION_S_MAX + status.grace_s
     return _no_leader(status) if is_overdue else NotLeader(None)
+
+
+def _with_dates(error: Unavailable, members: Sequence[Member]) -> Unavailable:
+    """Name certificates first: their servers run, so starting them does not help."""
+    refused = [_of_dates(one) for one in members if one.wrong_dates and not one.healthy]
+    if refused:
+        error.remedy = f"{'; '.join(refused)}. Otherwise {error.remedy}"
+    return error
 
 
 def _no_leader(status: LogStatus) -> NoQuorum:

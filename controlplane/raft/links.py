@@ -69,6 +69,8 @@ class Link:
         self._failing_since: float | None = None
         self._told: set[tuple[str, str]] = set()
         """Addresses and causes that were logged since the last connection."""
+        self._wrong_dates: dict[str, str] = {}
+        """By address, the cause of the last failure if that was the dates of a certificate."""
 
     @property
     def connected(self) -> bool:
@@ -102,6 +104,12 @@ class Link:
         """When the peer's certificate expires; None without a connection."""
         return None if self._current is None else self._current.certificate_ends
 
+    @property
+    def wrong_dates(self) -> str:
+        """Why the dates of a certificate prevent a connection, and the remedy; else empty."""
+        causes = (self._wrong_dates.get(address, "") for address in self.addresses)
+        return next(filter(None, causes), "")
+
     def send(self, data: bytes) -> None:
         """Write *data* if that is possible without waiting."""
         transport = self._current.transport if self._current else None
@@ -121,7 +129,7 @@ class Link:
                 except (OSError, TimeoutError, ValueError) as error:
                     if address == self.addresses[self._turn % len(self.addresses)]:
                         self._turn += 1  # otherwise it has just got another address to try
-                    self._log_failure(address, cause_of(error, self._context))
+                    self._note_failure(address, error)
                 self._current, self.reached = None, ""
                 changed()
                 is_moved = self.addresses != known
@@ -161,6 +169,7 @@ class Link:
         if protocol.refusal:
             raise ConnectionError(protocol.refusal)
         self._current, self.reached = protocol, address
+        self._wrong_dates.clear()
         raw = transport.get_extra_info("socket")
         if raw is not None:
             raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, UNACKNOWLEDGED_MS)
@@ -177,6 +186,12 @@ class Link:
         self._log_failure(address, "")
         await protocol.closed
         self._turn = 0
+
+    def _note_failure(self, address: str, error: Exception) -> None:
+        cause = cause_of(error, self._context)
+        is_of_dates = isinstance(error, ssl.SSLCertVerificationError) and out_of_date(error)
+        self._wrong_dates[address] = cause if is_of_dates else ""
+        self._log_failure(address, cause)
 
     def _log_failure(self, address: str, cause: str) -> None:
         """Log the cause of a failed connection, once for each cause, and its recovery."""

@@ -86,6 +86,8 @@ class Member:
     """Whether it takes no entries until it has received the state; only the leader knows this."""
     is_late: bool = False
     """Whether it has not answered this leader for an election timeout; it may still be healthy."""
+    wrong_dates: str = ""
+    """Why the server that answers refuses the dates of its certificate, and the remedy."""
 
 
 @dataclass(frozen=True, slots=True)

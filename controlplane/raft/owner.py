@@ -368,6 +368,7 @@ class ClusterLog:
             has_lost_folder=server.has_lost_folder(name),
             cut=self._cut(name),
             certificate_ends=self._transport.certificate_ends(name),
+            wrong_dates=self._transport.wrong_dates(name),
             directory=hello.directory if hello else None,
             mesh=hello.mesh if hello else "",
         )

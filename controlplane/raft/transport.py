@@ -111,6 +111,11 @@ class PeerTransport:
         link = self._links.get(peer)
         return None if link is None else link.certificate_ends
 
+    def wrong_dates(self, peer: str) -> str:
+        """Why the dates of a certificate prevent a connection to *peer*; else empty."""
+        link = self._links.get(peer)
+        return "" if link is None else link.wrong_dates
+
     def renew(self) -> None:
         """Make the others reconnect, so that they see this server's new certificate."""
         for connection in list(self._inbound):

@@ -204,3 +204,15 @@ def test_two_builds_of_one_version_are_told_apart() -> None:
 
     (problem,) = told(an_agreement(members))
     assert "different builds of one version of Orb (0.2.0 on s1; 0.2.0 on s2)" in problem
+
+
+def test_an_expired_certificate_is_named_if_the_others_wait_for_that_server() -> None:
+    expired = replace(S2, healthy=False, wrong_dates="its certificate has expired: renew it")
+    status = an_agreement([S1, expired, replace(S3, healthy=False)], leader=None, quorum=False)
+    founding = replace(status, beginning=Beginning([ServerName("s2")], []))
+    named = "server s2 cannot be reached: its certificate has expired: renew it"
+    starts = [
+        why_not_here(one).remedy.partition(". Otherwise start ")[0] for one in (status, founding)
+    ]
+    assert starts == [named, named]
+    assert named in told(status)

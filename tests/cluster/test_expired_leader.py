@@ -19,10 +19,10 @@ VALID_S = 20
 """A server must find the certificate before it ends, and looks every ten seconds."""
 
 
-def shorten(cluster, name):
+def shorten(cluster, name, valid_s=VALID_S):
     path = Credentials.in_directory(cluster.folder / "certs" / name).certificate
     old = read_certificate(path)
-    end = dt.datetime.fromtimestamp(SystemClock().now() / 1000 + VALID_S, dt.UTC)
+    end = dt.datetime.fromtimestamp(SystemClock().now() / 1000 + valid_s, dt.UTC)
     new = x509.CertificateBuilder(
         old.issuer, old.subject, old.public_key(), 1, extensions=[*old.extensions]
     )
@@ -51,3 +51,23 @@ def test_another_server_leads_and_new_agents_connect(tmp_path):
 
     with a_cluster(tmp_path) as cluster:
         asyncio.run(story(cluster))
+
+
+async def test_status_names_the_expired_certificate_of_a_server_that_has_restarted(tmp_path):
+    async def says(problem):
+        async with cluster.client("s1", "s2") as client:
+            return list((await client.status()).problems) == [problem]
+
+    with a_cluster(tmp_path) as cluster:
+        await patiently(cluster.leader)
+        await cluster.digests_agree()
+        cluster.kill("s3")
+        shorten(cluster, "s3", -1)
+        cluster.start("s3")
+        expired = (
+            "server s3 cannot be reached: its certificate has expired: renew it with "
+            "`orbctl init --renew`, or check the clock"
+        )
+        await patiently(lambda: says(expired))
+        cluster.kill("s3")
+        await patiently(lambda: says("server s3 does not answer"))
