@@ -5,7 +5,7 @@ import math
 from controlplane.raft.commit_mark import MARK_EVERY_S, CommitMark
 from controlplane.raft.core import Core
 from controlplane.raft.log import NotMember
-from controlplane.raft.messages import Append
+from controlplane.raft.messages import Append, SnapshotChunk
 
 
 class History(Core):
@@ -60,6 +60,11 @@ class History(Core):
             return theirs != held
         newest = self.journal.term_at(self.journal.first_index)
         return newest is not None and theirs > newest  # it is in the snapshot; terms only grow
+
+    def snapshot_lacks_committed(self, peer: str, message: SnapshotChunk) -> bool:
+        """The same for a snapshot, by its last entry: the heartbeats before it name none."""
+        heartbeat = Append(message.term, message.index, message.last_term, 0, 0, [])
+        return self.lacks_committed(peer, heartbeat)
 
     def _has_other_commands(self, message: Append) -> bool:
         """Whether one index and term stand for two commands: a majority that has returned to a

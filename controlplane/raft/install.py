@@ -4,6 +4,7 @@ import math
 from typing import Final
 
 from controlplane.raft.core import Phase, Progress, RaftState
+from controlplane.raft.history import History
 from controlplane.raft.membership import Membership
 from controlplane.raft.messages import STILL_ARRIVING, AppendReply, SnapshotChunk, SnapshotReply
 from controlplane.raft.settings import LOG_BYTES_MAX
@@ -23,7 +24,7 @@ SNAPSHOT_BYTES_MAX: Final = 16 * 1024 * 1024 * 1024
 """The largest snapshot that is accepted from a leader; a larger one is ignored."""
 
 
-class Install(Membership):
+class Install(Membership, History):
     """The part of a server that creates, sends and installs snapshots."""
 
     def __init__(self) -> None:
@@ -241,6 +242,9 @@ class Install(Membership):
         if message.term < self.term:
             # Heartbeats tell it the term. A leader of 0.1 would take it from this answer also if
             # it is of another folder.
+            return
+        if self.snapshot_lacks_committed(peer, message):
+            self.fail(self.apart(peer))
             return
         self.follow(peer, message.term)
         if message.index <= self.commit_index:

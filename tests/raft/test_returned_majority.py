@@ -1,11 +1,13 @@
 """A majority that has returned to a snapshot of its disks does not overwrite the intact server."""
 
 import copy
+from contextlib import suppress
 
 import pytest
 
 from controlplane.raft.commit_mark import COMMITTED, CommitMark, read_mark, write_mark
 from controlplane.raft.founding import go_on_alone
+from controlplane.raft.log import NotMember
 from controlplane.raft.snapshots import MemberRecord
 from tests.raft.ledger import Broken, Ledger
 from tests.raft.test_former_leaders import cut_off, start_apart
@@ -29,15 +31,15 @@ def restart(world: World, *names: str) -> None:
     world.run(5.0)
 
 
-def returned_majority(seed: int, *, has_restarted: bool) -> tuple[World, Host]:
-    """s1 and s2 continue from a snapshot; s3 is off, and has ten more changes."""
+def returned_majority(seed: int, *, has_restarted: bool, lost: int = 10) -> tuple[World, Host]:
+    """s1 and s2 continue from a snapshot; s3 is off, and has the *lost* changes."""
     world = World(seed, 3)
     world.run(5.0)
     store(world, 3)
     disks = {name: copy.deepcopy(world.hosts[name].disk) for name in ("s1", "s2")}
     if has_restarted:  # so the term after the snapshot is used twice
         restart(world, *world.hosts)
-    store(world, 10)
+    store(world, lost)
     for host in world.hosts.values():
         host.crash()
     world.ledger = Ledger()
@@ -45,6 +47,15 @@ def returned_majority(seed: int, *, has_restarted: bool) -> tuple[World, Host]:
         world.hosts[name].disk = disk
     restart(world, *disks)
     return world, world.hosts["s3"]
+
+
+def rows_after_recovery(world: World, intact: Host) -> list[object]:
+    for host in world.hosts.values():
+        host.crash()
+    go_on_alone(intact.disk, "s3", MemberRecord("s3:1", votes=True), lambda: b"saltsalt")
+    start_apart(intact)
+    world.run(10.0)
+    return list(intact.machine.rows)
 
 
 @pytest.mark.parametrize("seed", range(3))
@@ -59,12 +70,26 @@ def test_the_intact_server_stops_and_can_be_recovered(
     with pytest.raises(Broken, match=STOPPED):
         store(world, 3)
 
-    for host in world.hosts.values():
-        host.crash()
-    go_on_alone(intact.disk, "s3", MemberRecord("s3:1", votes=True), lambda: b"saltsalt")
+    assert (len(rows), rows_after_recovery(world, intact)) == (13, rows)
+
+
+@pytest.mark.parametrize("lost", [30, 110], ids=["newer than its own", "older than its own"])
+def test_the_intact_server_refuses_a_snapshot_of_that_majority(lost: int) -> None:
+    world, intact = returned_majority(0, has_restarted=False, lost=lost)
+    rows = list(intact.machine.rows)
+    store(world, 22)
+    leader = world.leader()
+    assert leader is not None
+    assert leader.server is not None
+    leader.server.make_snapshot()  # as after the deletion of a secret
+    world.run(1.0)
     start_apart(intact)
-    world.run(10.0)
-    assert (len(rows), list(intact.machine.rows)) == (13, rows)
+    with suppress(Broken):
+        world.run(3.0)
+    assert intact.server is not None
+    failure = intact.server.failure
+
+    assert (rows_after_recovery(world, intact), type(failure)) == (rows, NotMember)
 
 
 @pytest.mark.parametrize("mark", ["own", "damaged", "of another log", "of a later term"])
