@@ -32,6 +32,8 @@ GETS_READY_MS: Final = Millis(60_000)
 """A replica that stops first waits this long for one that is not ready, unless its move is why."""
 WATCH_MAX_MS: Final = Millis(60_000)
 """A move is watched for `monitor`, but no longer than this: a node may wait for its reboot."""
+JUMP_MAX_MS: Final = Millis(24 * 3_600_000)
+"""A time that seems longer than this before a new leader or a jump of the clock was really long."""
 STARTS_MS: Final = Millis(5 * 60_000)
 """A replica that still stops or gets its image after this time is named as an obstacle."""
 WAITS_IN_VAIN_MS: Final = Millis(15_000)
@@ -207,7 +209,7 @@ def _watched_ms(survey: Survey, began: int, end: int) -> int:
     """The length of a period. It begins anew if the leader has changed or its clock has jumped
     within it: its two times are then not of one clock, and nobody may have watched."""
     anew = survey.view.watching_since
-    return end - (anew if began < anew <= end else began)
+    return end - (anew if anew - JUMP_MAX_MS < began < anew <= end else began)
 
 
 def flaps(task: Task) -> bool:

@@ -107,6 +107,25 @@ def test_a_jump_of_the_clock_does_not_end_the_watch(web, how):
     assert (left(toy), reasons(toy)[-1:]) == (STAY, [HELD])
 
 
+@pytest.mark.parametrize("how", [crashes, hangs])
+def test_a_new_leader_does_not_doubt_a_move_of_days_ago(how):
+    toy = started(replace(STOPS_FIRST, restart=NEVER), nodes=3)
+    (moved,) = toy.where("web/1")
+    drain(toy, moved)
+    toy.run(10, 2_000)
+    toy.run(2 * 86_400, 86_400_000)
+    toy.leading_since = toy.now
+    toy.behaviour = lambda task: how(task) if task.replica.name == "web/1" else None
+    toy.run(2, 2_000)
+    toy.run(600, 600_000)
+    toy.set_availability(moved, Availability.ACTIVE)
+
+    (node,) = toy.where("web/2")
+    drain(toy, node)
+    toy.run(10, 2_000)
+    assert list(toy.state.tasks_at(node)) == []
+
+
 @pytest.mark.parametrize(("rules", "recorded"), [(2, (False, 0)), (3, (True, 10_000))])
 def test_breaks_are_recorded_only_once_all_servers_do_so(rules, recorded):
     toy = Real(nodes=0, state=State(rules=rules))
