@@ -36,6 +36,8 @@ def _kept_running(state: State, place: Place) -> bool:
     if old or not service.untried_after:
         has_served = any(task.served_since and not ended_by_itself(task) for task in old)
         return has_served and not any(map(has_succeeded, old))
+    if min(state.revisions_of_service[service.key]) > service.untried_after:
+        return True  # spares a pass over all nodes for each node
     others = (task for one in state.replicas_in(service.key) for task in state.tasks_in(one.key))
     return not any(has_succeeded(one) and one.revision <= service.untried_after for one in others)
 

@@ -1,6 +1,7 @@
 """Judges the version of a global service that no node could try before its release was done."""
 
 from collections.abc import Iterator
+from itertools import islice
 from typing import Final
 
 from controlplane.reconcilers.deadlines import NEW_LEADER_WAITS_MS, allowed_ms
@@ -72,8 +73,10 @@ def _why_it_fails(survey: Survey, release: Release, service: Service) -> str:
     )
     needs = (ServiceKey(*service.key.owner, one.service) for one in service.spec.depends_on)
     met_at = max((_up_since(survey, key) for key in needs), default=Millis(0))
-    whys = [why for place in places if (why := _of_replica(survey, release, place, met_at))]
-    if len(whys) <= service.spec.update.max_failure_ratio * size(survey, service):
+    allowed = int(service.spec.update.max_failure_ratio * size(survey, service))
+    found = filter(None, (_of_replica(survey, release, place, met_at) for place in places))
+    whys = list(islice(found, allowed + 1))  # each may read all tasks of the service
+    if len(whys) <= allowed:
         return ""
     return "" if any(unmet(survey, service)) else whys[0]
 
