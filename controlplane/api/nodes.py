@@ -13,6 +13,7 @@ from controlplane.api.moving_databases import moves
 from controlplane.api.traffic import troubles_of_node
 from controlplane.api.unreached_nodes import unreached_nodes
 from controlplane.reconcilers.arrivals import Arrival
+from controlplane.reconcilers.delay_reasons import why_no_version_starts
 from controlplane.reconcilers.drain import is_awaited, why_it_is_kept, why_successor_fails
 from controlplane.reconcilers.replica_tasks import is_over, place_of
 from controlplane.reconcilers.replicas import kept_as_surplus
@@ -349,7 +350,8 @@ def _waiting(look: Look, tasks: Sequence[Task]) -> Iterator[tuple[ReplicaKey, st
     """The replicas whose replacements have no node or would find none, with the reasons."""
     seen = look.survey
     for task in tasks:
-        if why := _why_it_waits(look, task.replica) or why_it_is_kept(seen, task):
+        why = _why_it_waits(look, task.replica) or why_it_is_kept(seen, task)
+        if why := why or why_no_version_starts(seen, task):
             yield task.replica, why
 
 

@@ -18,7 +18,7 @@ from controlplane.entries import AUTHOR
 from controlplane.reconcilers.absent_nodes import awaited_nodes, awaited_until
 from controlplane.reconcilers.cluster_members import WAITS_MS_MAX, awaited_members
 from controlplane.reconcilers.deadlines import result_awaited_until
-from controlplane.reconcilers.delay_reasons import way_out, why_it_stays
+from controlplane.reconcilers.delay_reasons import way_out, why_it_stays, why_sidecar_holds
 from controlplane.reconcilers.dependencies import awaited, unmet, why_it_cannot_complete
 from controlplane.reconcilers.drain import why_it_does_not_grow
 from controlplane.reconcilers.failing import is_watched
@@ -135,6 +135,7 @@ def why_service_stays(survey: Survey, service: Service, release: Release) -> str
     taken = None if stays else taken_room(survey, release)
     if taken is not None and taken[0].key == service.key:
         return taken[1]
+    stays = stays or why_sidecar_holds(survey, service)
     return stays or (why_it_does_not_grow(survey, places) if survey.drains else "")
 
 
@@ -226,6 +227,8 @@ def _listed(look: Look, survey: Survey, release: Release) -> str:
         phase = _phase(look, survey, service, release, count)
         if release.status is ReleaseStatus.PAUSED:
             phase = _how_far(look, service, count) + remarks(look.state, service, look.now)
+        if not phase and why_sidecar_holds(survey, service):
+            phase = _ALL_UPDATED
         if held := _held_by_brake(survey, service, release):
             phases.append(f"{name} {phase or _ALL_UPDATED} ({held})")
         elif phase and len(phases) >= PHASES_MAX:

@@ -9,7 +9,12 @@ from controlplane.reconcilers.braked import (
     cannot_stop,
 )
 from controlplane.reconcilers.deadlines import allowed_ms
-from controlplane.reconcilers.dependencies import unmet, waits_for
+from controlplane.reconcilers.dependencies import (
+    must_release_data,
+    starts_no_tasks,
+    unmet,
+    waits_for,
+)
 from controlplane.reconcilers.drain import why_it_does_not_grow
 from controlplane.reconcilers.failing import Failure, has_failed_with_newest, why_failed
 from controlplane.reconcilers.fitting import why_it_fits_nowhere
@@ -138,6 +143,21 @@ def why_it_stays(survey: Survey, place: Place) -> str:
         return ""
     why = why_data_is_away(survey, place) or why_it_fits_nowhere(survey, place, service.revision)
     return why or why_sharers_stay(survey, place)
+
+
+def why_sidecar_holds(survey: Survey, service: Service) -> str:
+    """Which sidecar keeps an old task of the service from stopping; empty if none."""
+    places = (one for one in survey.kept.get(service.key, ()) if len(one.wanted) > 1)
+    return next(filter(None, (why_old_task_stays(survey.state, one) for one in places)), "")
+
+
+def why_no_version_starts(survey: Survey, task: Task) -> str:
+    """Why a task can have no successor on any node, while it keeps running; empty if it can."""
+    service = survey.state.services.get(task.replica.owner)
+    if service is None or service.is_open or not starts_no_tasks(survey, service):
+        return ""
+    why = None if must_release_data(survey, service) else waits_for(survey, service)
+    return f"its old version has given up its data, and the new one {why}" if why else ""
 
 
 def awaited_engine(survey: Survey, place: Place) -> str:

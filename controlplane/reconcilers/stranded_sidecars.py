@@ -3,9 +3,11 @@
 They get apart if the service is replaced while a release ties it to other data, or to none, or if
 another app creates a named volume of the sidecar elsewhere while that waits for the service.
 A sidecar with a bound folder is left behind if the service is replaced while their node is down.
+One that reports its first anonymous volume beside an old task cannot follow the new one.
 """
 
 from collections.abc import Iterator
+from itertools import chain
 from typing import Final
 
 from controlplane.reconcilers.dependencies import starts_no_tasks
@@ -19,8 +21,9 @@ from controlplane.reconcilers.replica_tasks import (
     stops_first,
 )
 from controlplane.reconcilers.replicas import FINDS_ROOM_MS
+from controlplane.reconcilers.split_data import cannot_follow
 from controlplane.reconcilers.survey import Survey
-from controlplane.scheduler.affinity import last_served
+from controlplane.scheduler.affinity import last_served, tasks_joining
 from controlplane.scheduler.data_nodes import data_node, folder_of_sidecars
 from controlplane.state import bound_paths, colocation
 from controlplane.state.former_revisions import is_outgoing
@@ -50,7 +53,43 @@ def moves_to_sidecars(survey: Survey) -> Iterator[tuple[Place, str]]:
             continue
         if _has_all_data(state, key, home) and _all_fit(survey, place, home):
             yield place, f"moves to the data of {sidecar.name}"
-    yield from _moves_to_folders(survey) if state.ties else ()
+    if state.ties:
+        yield from _moves_to_folders(survey)
+        yield from _late_successors(survey)
+
+
+def _late_successors(survey: Survey) -> Iterator[tuple[Place, str]]:
+    """The replicas whose new task got another node before a sidecar beside the old one reported
+    anonymous volumes. The sidecar cannot follow, so the update would never end."""
+    state = survey.state
+    for place in chain.from_iterable(survey.kept.values()):
+        service, key = place.service, place.replica.key
+        if len(place.wanted) != 2 or not colocation.followers(state, key):
+            continue
+        if not service.is_open or place.count(service.revision) != 1:
+            continue
+        old, new = sorted(place.wanted, key=lambda task: task.revision == service.revision)
+        if old.node is None or not survey.is_proven(new) or _is_held(state, new):
+            continue
+        sidecars = (state.tasks[one] for one in tasks_joining(state, [old.id]))
+        bound = next((one for one in sidecars if cannot_follow(state, one, [new.id])), None)
+        if bound is not None and _may_start_again(survey, place, old.node):
+            yield place, f"moves to the data of {bound.replica.name}"
+
+
+def _may_start_again(survey: Survey, place: Place, home: NodeName) -> bool:
+    """Whether a further task of the newest revision would get to *home*, and may start now."""
+    state, service, key = survey.state, place.service, place.replica.key
+    if service.spec.is_global or stops_first(state, place) or repeats_work(service):
+        return False
+    if colocation.leaders(state, key) or survey.is_held(service):
+        return False
+    if starts_no_tasks(survey, service) or is_over(place, survey.now):
+        return False
+    node = state.nodes.get(home)
+    if node is None or not node.schedulable or survey.now < next_try_at(place):
+        return False
+    return _has_all_data(state, key, home) and takes_all(survey, [key], node)
 
 
 def _moves_to_folders(survey: Survey) -> Iterator[tuple[Place, str]]:
@@ -146,10 +185,10 @@ def _is_held(state: State, task: Task) -> bool:
     """Whether a task with data on its node has joined it, directly or not. That could not follow,
     whatever the newest revisions join and mount."""
     here = [one for one in state.tasks_at(task.node) if one.wanted] if task.node else []
-    chain = [task]
-    for leader in chain:  # it grows
-        chain += [one for one in here if leader.id in one.beside and one not in chain]
-    return any(ties_to_node(state, t) and not is_outgoing(state, t.replica.owner) for t in chain)
+    found = [task]
+    for leader in found:  # it grows
+        found += [one for one in here if leader.id in one.beside and one not in found]
+    return any(ties_to_node(state, t) and not is_outgoing(state, t.replica.owner) for t in found)
 
 
 def _has_all_data(state: State, key: ReplicaKey, home: NodeName) -> bool:
