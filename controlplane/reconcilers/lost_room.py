@@ -11,6 +11,7 @@ from typing import Final
 from controlplane.reconcilers.data_in_use import has_left_data
 from controlplane.reconcilers.dependencies import starts_no_tasks
 from controlplane.reconcilers.fitting import would_fit
+from controlplane.reconcilers.new_sharers import finds_no_room_with_sharers
 from controlplane.reconcilers.replica_tasks import (
     Place,
     came_since,
@@ -46,7 +47,9 @@ def lost_room(survey: Survey) -> Iterator[CreateTasks | StopTasks]:
             old = _as_before(survey, place)
             if old is None or _waits_for_leader(state, place.replica.key):
                 continue
-            if _fits(survey, old, known) and not _fits(survey, place, known):
+            if not _fits(survey, old, known):
+                continue
+            if not _fits(survey, place, known) or finds_no_room_with_sharers(survey, place):
                 waiting = tuple(task.id for task in place.wanted)
                 yield StopTasks(tasks=waiting, reason="no node takes it: the old version returns")
                 yield creation(old, Cause.UPDATE, f"stays at release {old.revision}")

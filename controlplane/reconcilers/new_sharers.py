@@ -42,6 +42,11 @@ def why_sharers_stay(survey: Survey, place: Place) -> str:
     return _objection(survey, [place, *due], {})
 
 
+def finds_no_room_with_sharers(survey: Survey, place: Place) -> bool:
+    """Whether a replica that has stopped finds no node on which it may create its new volume."""
+    return _is_unbound(survey, place) and bool(_objection(survey, [place], {}))
+
+
 def _runs(place: Place) -> bool:
     return any(task.node for task in place.wanted)
 

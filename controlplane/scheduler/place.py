@@ -108,6 +108,8 @@ class Pass:
             return count
         if request.replica is not None:
             return self._settle_tied(request)
+        if count := self._place_in_own_room(request):
+            return count
         if request.tried_after != self.reservations.lifts or self._lift(request):
             request.tried_after = self.reservations.lifts
             return len(self._place(request))
@@ -133,6 +135,18 @@ class Pass:
             self.room.release(kept.request, kept.row)
         self._full.clear()
         return count
+
+    def _place_in_own_room(self, request: PlacementRequest) -> int:
+        """Place an older task that has no unit. It may use the room for its own newest revision."""
+        task = self.state.tasks[request.tasks[request.settled]]
+        own = [task.replica] if colocation.joins_as_before(self.state, task) else []
+        mine = self.reservations.release(self.reservations.of(own, None))
+        if not mine:
+            return 0
+        self._full.clear()
+        went = self._place(request) or (self._place(request) if self._lift(request) else [])
+        self.reservations.hold(kept for kept in mine if kept.row not in went)
+        return len(went)
 
     def _lift(self, request: PlacementRequest) -> bool:
         """Lift reservations for lower ranks; returns whether there were any."""
