@@ -334,6 +334,7 @@ def _possible(
     """The nodes, *among* these or all, with enough resources, by a simple calculation."""
     spec, suitability = state.spec_of(task), Suitability(state.nodes)
     home, service = home_of(state, task, spec), state.services.get(task.replica.owner)
+    home = home or _node_with_own_folder(state, task)
     if service and home and task.node is None and has_data_elsewhere(state, service, task, home):
         return
     for node in map(state.nodes.__getitem__, state.nodes if among is None else among):
@@ -347,6 +348,19 @@ def _possible(
             and placements.may_go(state, task, node)
         ):
             yield node.name
+
+
+def _node_with_own_folder(state: State, task: Task) -> NodeName | None:
+    """The node where the old task of the replica runs and writes to a folder that this one binds
+    too, if other nodes have separate copies of that and the node still suits it."""
+    replica, spec = state.replicas[task.replica], state.spec_of(task)
+    written = {one.source for one in spec.container.mounts if not one.read_only}
+    node = state.nodes.get(replica.bound) if replica.bound else None
+    if task.node or node is None or written.isdisjoint(replica.local_paths):
+        return None
+    runs = any(one.wanted and one.node == node.name for one in state.tasks_in(task.replica))
+    suits = node.schedulable and Suitability(state.nodes).suits(spec.placement, node.name)
+    return node.name if runs and suits else None
 
 
 def still_there(state: State, name: NodeName) -> Iterator[tuple[str, NodeName]]:

@@ -13,6 +13,7 @@ from orb.ids import NodeName, ReplicaKey, ServiceKey
 from orb.lifecycle import NodeStatus
 from orb.resources import Resources
 from orb.spec import PublishMode, TaskSpec
+from tests.simulation.named_volumes import explicit_names, names_had_on, nodes_with_named_data
 
 
 def fits_nowhere(state: State, service: Service, task: Task) -> bool:
@@ -60,9 +61,9 @@ def _joins_full_node(state: State, spec: TaskSpec, task: Task) -> bool:
 
 def _gets_data_on_unfit_node(state: State, service: Service, task: Task) -> bool:
     """Whether the successor gets a volume with an explicit name that the replica of another app
-    with the same number has had at its home, which suits the successor but does not answer, has
-    no room or place for it, or is not the node with the data of its sidecars."""
-    new = _explicit_names(service.spec.task) - _explicit_names(state.spec_of(task))
+    with the same number has had at its home or left on a node, which suits the successor but does
+    not answer, has no room or place for it, or is not the node with the data of its sidecars."""
+    new = explicit_names(service.spec.task) - explicit_names(state.spec_of(task))
     return bool(new) and any(
         (
             node.status is not NodeStatus.READY
@@ -71,10 +72,7 @@ def _gets_data_on_unfit_node(state: State, service: Service, task: Task) -> bool
             or not has_place(state, service.spec.task, task, node, task.replica)
         )
         and Suitability(state.nodes).suits(service.spec.task.placement, node.name)
-        for other in state.replicas.values()
-        if other.key.owner.owner != service.key.owner and other.key.number == task.replica.number
-        if other.home is not None and (node := state.nodes.get(other.home)) is not None
-        if new & _names_had_on(state, other.key, node)
+        for node in nodes_with_named_data(state, task.replica, new)
     )
 
 
@@ -146,32 +144,18 @@ def nodes_with_its_data(state: State, key: ReplicaKey) -> set[NodeName]:
         data = {f"{key.environment}.{key.app}.{one}/{key.number}" for one in spec.local_volumes}
         return {node.name for node in state.nodes.values() if data.intersection(node.left)}
     waits = any(task.wanted and task.node is None for task in state.tasks_in(key))
-    names = _explicit_names(spec) if waits and state.rules >= homes.OTHER_APPS_RULES else set()
+    names = explicit_names(spec) if waits and state.rules >= homes.OTHER_APPS_RULES else set()
     specs = [state.services[one.owner].spec.task for one in (key, *colocation.sharing(state, key))]
-    if not creates_named_volume(spec) and any(names - _explicit_names(one) for one in specs):
+    if not creates_named_volume(spec) and any(names - explicit_names(one) for one in specs):
         return set()
     return {
         node.name
         for other in (state.replicas.values() if names else ())
         if other.key.owner.owner != key.owner.owner and other.key.number == key.number
         if other.home is not None and (node := state.nodes.get(other.home)) is not None
-        if names & _names_had_on(state, other.key, node)
+        if names & names_had_on(state, other.key, node)
         if all(suitability.suits(one.placement, node.name) for one in specs)
     }
-
-
-def _names_had_on(state: State, key: ReplicaKey, node: Node) -> set[str]:
-    """The explicit names of the volumes that the replica has had on the node, also before its app
-    was deleted and applied again."""
-    declared = _explicit_names(state.services[key.owner].spec.task)
-    left = {name for name in declared if f"name:{name}/{key.number}" in node.left}
-    there = (state.spec_of(task) for task in state.tasks_in(key) if task.node == node.name)
-    return left.union(*map(_explicit_names, there))
-
-
-def _explicit_names(spec: TaskSpec) -> set[str]:
-    """The local volumes that have the same name in all apps."""
-    return {one.own_name for one in spec.container.mounts if one.is_local and one.own_name}
 
 
 def has_data_elsewhere(state: State, service: Service, task: Task, home: NodeName) -> bool:

@@ -158,7 +158,16 @@ def is_moved(state: State, service: Service) -> bool:
     a database while one waits for its data."""
     waiting = [state.tasks[task] for task in state.unplaced] if service.is_stateful else ()
     lacks_one = any(task.wanted and task.replica.owner == service.key for task in waiting)
-    return not (lacks_one or runs_once(service.spec))
+    return not (lacks_one or runs_once(service.spec) or has_given_up_data(state, service))
+
+
+def has_given_up_data(state: State, service: Service) -> bool:
+    """Whether another service has been opened with data of the old version, while the new one waits
+    for data: neither version may start, on any node."""
+    app = service.key.owner
+    others = (state.services[ServiceKey(*app, name)] for name in state.services_of_app[app])
+    is_taken = any(one.is_open and _gives(state, service, one) for one in others)
+    return not service.is_open and is_taken and waits_for_data(state, service)
 
 
 def _has_one_that_waits(state: State, key: ReplicaKey) -> bool:
@@ -185,15 +194,18 @@ def waits_for_data(state: State, service: Service) -> bool:
 
 def _cannot_exchange(state: State, service: Service) -> bool:
     """Whether the service gets data of another one, which may have no task left and waits for it in
-    turn, and the successor of one of its own tasks fits nowhere: then neither begins."""
+    turn, and the successor of a task of either fits nowhere: then neither begins."""
     app = service.key.owner
     keys = (ServiceKey(*app, name) for name in state.services_of_app[app])
     others = (state.services[key] for key in keys if key != service.key)
-    old = (task for task in _living(state, service) if task.revision != service.revision)
     return any(
-        (_gives(state, service, other) or _needs(other, service)) and _gives(state, other, service)
+        task.revision != one.revision and fits_nowhere(state, one, task)
         for other in others
-    ) and any(fits_nowhere(state, service, task) for task in old)
+        if _gives(state, service, other) or _needs(other, service)
+        if _gives(state, other, service)
+        for one in (service, other)
+        for task in _living(state, one)
+    )
 
 
 def _needs(service: Service, other: Service) -> bool:

@@ -205,3 +205,18 @@ def test_anonymous_data_apart_from_a_shared_volume(left_on: str, expected: list[
     assert allowed(cluster, "db/1") == expected
     cluster.run(10)
     assert cluster.where("db/1") == (expected or ["-"])
+
+
+@pytest.mark.parametrize(("port", "expected"), [(81, True), (82, False)])
+def test_a_taken_port_on_the_node_where_a_removed_app_has_left_the_volume(
+    port: int, *, expected: bool
+) -> None:
+    cluster = Real()
+    apply(cluster, "blog", service("store", PGDATA, where="==n2"))
+    apply(cluster, "shop", service("db"), with_port(service("web", where="==n2"), 81))
+    cluster.run(10)
+    cluster.do(DeleteApp(app=AppKey("default", "blog")))
+    cluster.run(10)
+    web = with_port(service("web", where="==n2"), 81)
+    apply(cluster, "shop", with_port(service("db", PGDATA), port), web)
+    assert is_excused(cluster, "db/1") is expected
