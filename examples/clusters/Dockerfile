@@ -12,7 +12,10 @@ RUN xargs dpkg --status </tmp/packages >/dev/null 2>&1 || { \
       rm -rf /var/lib/apt/lists/*; }
 
 FROM packages AS galera
-COPY bin/start-mariadb /usr/local/bin/
+COPY bin/start-mariadb bin/may-join /usr/local/bin/
+# MariaDB looks for this script in /usr/bin first.
+RUN dpkg-divert --local --rename --add /usr/bin/wsrep_sst_rsync
+COPY bin/wsrep_sst_rsync /usr/bin/
 RUN rm -rf /var/lib/mysql && install -d -o mysql -g mysql /var/lib/mysql /run/mysqld
 VOLUME /var/lib/mysql
 EXPOSE 3306 4444 4567 4568

@@ -18,7 +18,7 @@ x-pause: &pause { update_config: { failure_action: pause } }
 services:                                # a release changes one after the other: depends_on
   db1:
     <<: *member
-    # Remove OTHERS after the first apply: a db1 without its data could wipe the other members.
+    # Remove OTHERS after the first apply: a db1 without its data could found an empty cluster.
     environment: { <<: *environment, OTHERS: db2 db3 }
     volumes: ["db1:/var/lib/mysql"]
     deploy: { <<: *pause, placement: { constraints: [node.hostname == n1] } }

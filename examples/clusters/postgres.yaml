@@ -7,6 +7,7 @@ name: postgres
 x-member: &member
   image: clusters-postgres:1
   build: { context: ., target: postgres }
+  command: [--wal_keep_size=1GB]         # a standby that has missed more needs `start-postgres rejoin`
   environment: &environment { POSTGRES_PASSWORD: change-me, MEMBERS: "db1,db2,db3" }
   healthcheck: { test: pg_isready --host 127.0.0.1, interval: 3s, start_period: 10m }
 

@@ -19,6 +19,7 @@ services:                                # a release changes one after the other
   redis1:
     <<: *redis
     command: start-redis --protected-mode no --appendonly yes --replica-announce-ip redis1
+    environment: { OTHERS: redis2 redis3 }
     volumes: ["redis1:/data"]
     deploy: { <<: *pause, placement: { constraints: [node.hostname == n1] } }
   redis2:

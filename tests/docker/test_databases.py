@@ -242,12 +242,8 @@ async def test_clusters_of_databases_survive_the_loss_of_a_machine(
     tmp_path: Path, images: Path
 ) -> None:
     with fleet(tmp_path, images, mesh="wireguard") as (cluster, machines):
-        async with cluster.client() as client, AsyncExitStack() as stack:
-
-            async def ready() -> bool:
-                return [node.state for node in await client.nodes()] == ["ready"] * len(machines)
-
-            await patiently(ready)
+        async with AsyncExitStack() as stack:
+            await all_are_ready(cluster, len(machines))
             lab = Lab(cluster)
             databases = [make(lab) for make in (galera, rabbitmq, redis, postgres)]
             for each in databases:
@@ -264,6 +260,67 @@ async def test_clusters_of_databases_survive_the_loss_of_a_machine(
                 lab.start(machine)
             await lab.is_whole_again()
             await until_they_pause(databases)
+
+
+async def test_the_remedies_work_after_an_empty_first_member_has_founded_a_cluster(
+    tmp_path: Path, images: Path
+) -> None:
+    sql = ("mariadb", "-u", "root", "-N", "-e")
+    table = "CREATE OR REPLACE DATABASE shop; CREATE TABLE shop.t (n INT PRIMARY KEY) SELECT 1 AS n"
+
+    async def returns_empty(app: str) -> None:
+        assert (await lab.cluster.orbctl("down", app, "--yes"))[0] == 0
+        (volume,) = machines["n1"].run("docker", "volume", "ls", "-qf", f"name={app}.*db1").split()
+        empty = (
+            "--network=none",
+            "--user=0",
+            "--entrypoint=find",
+            f"--volume={volume}:/v",
+            f"clusters-{app}:1",
+        )
+        machines["n1"].run("docker", "run", "--rm", *empty, "/v", "-mindepth", "1", "-delete")
+        manifest = str(ROOT / f"examples/clusters/{app}.yaml")
+        assert (await lab.cluster.orbctl("apply", "-f", manifest, "--detach"))[0] == 0
+
+        async def refuses() -> bool:
+            return "Not starting: " in (await lab.cluster.orbctl("logs", f"{app}.db2"))[1]
+
+        await patiently(refuses, SECONDS, PAUSE_SECONDS)
+
+    async def of_galera() -> None:
+        await lab.apply("galera")
+        await lab.do("galera.db2", *sql, table)
+        await returns_empty("galera")
+        await lab.do("galera.db1", "start-mariadb", "rejoin")
+        await lab.do("galera.db2", "start-mariadb", "found")
+        for member in ("db1", "db2", "db3"):
+            await lab.says(["1"], f"galera.{member}", *sql, "SELECT * FROM shop.t")
+
+    async def of_postgres() -> None:
+        await lab.apply("postgres")
+        await lab.do("postgres.db1", "psql", "-c", "CREATE TABLE IF NOT EXISTS t AS SELECT 1")
+        await lab.says(["1"], "postgres.db2", "psql", "-Atc", "TABLE t")
+        await returns_empty("postgres")
+        await lab.do("postgres.db1", "start-postgres", "rejoin")
+        await lab.do("postgres.db2", "pg_ctl", "promote")
+        for member in ("db1", "db2", "db3"):
+            await lab.says(["1"], f"postgres.{member}", "psql", "-Atc", "TABLE t")
+
+    with fleet(tmp_path, images, mesh="wireguard") as (cluster, machines):
+        lab = Lab(cluster)
+        await all_are_ready(cluster, len(machines))
+        await asyncio.gather(of_galera(), of_postgres())
+        for app in ("galera", "postgres"):
+            await lab.is_whole(app)
+
+
+async def all_are_ready(cluster: Cluster, nodes: int) -> None:
+    async with cluster.client() as client:
+
+        async def ready() -> bool:
+            return [node.state for node in await client.nodes()] == ["ready"] * nodes
+
+        await patiently(ready)
 
 
 async def until_they_pause(databases: list[Pauses]) -> None:
