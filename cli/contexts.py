@@ -118,6 +118,13 @@ def all_contexts(environ: Mapping[str, str] = os.environ, *, strict: bool = Fals
     return found
 
 
+def has_contexts(environ: Mapping[str, str] = os.environ) -> bool:
+    """Whether any is saved. It never fails: a pipeline with ORB_SERVERS may have no home."""
+    with suppress(InvalidInput, OSError):
+        return any((home(environ) / "contexts").glob("*.toml"))
+    return False
+
+
 def save(context: Context, environ: Mapping[str, str] = os.environ) -> None:
     """Save the context, replacing one with the same name. Raises InvalidInput for a bad name."""
     lines = [

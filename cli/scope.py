@@ -12,11 +12,11 @@ import click
 from click.core import ParameterSource
 
 from cli.completion import completes
-from cli.contexts import Context, all_contexts, resolve
+from cli.contexts import FROM_VARIABLES, Context, all_contexts, has_contexts, resolve
 from cli.formatting import parse_duration
 from cli.queries import Declined
 from cli.screen import note
-from cli.suggestions import OPTIONS, imply_environment, in_scope, named_context
+from cli.suggestions import OPTIONS, imply_environment, in_scope, named_context, suggest_variables
 from orb.config_kinds import NAME
 from orb.errors import InvalidInput, OrbError, Unavailable
 from orb.spec import DEFAULT_ENVIRONMENT
@@ -80,6 +80,8 @@ class Scope:
             found = resolve(self.context_name, os.environ, Path.cwd(), changes=self.changes)
             self._found.append(found)
             imply_environment(found.environment)
+            if found.name == FROM_VARIABLES and has_contexts():  # else no other cluster is known
+                suggest_variables(found.servers, found.certificates)
         return self._found[0]
 
     @property

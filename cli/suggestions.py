@@ -26,6 +26,8 @@ _IMPLIED: Final = "orb.implied"
 """The key of the environment that the context gives to a command without `-e`."""
 _DIRECTORY: Final = "orb.directory"
 """The key of the `--dir` of `orbctl dev`."""
+_VARIABLES: Final = "orb.variables"
+"""The key of the variables that have chosen the cluster, as written before a command."""
 
 _SUGGESTION: Final = re.compile(r"`orbctl ((?:(?:--context|-e) \S+ )*(\S+?)(?: [^`\n]*)?)`")
 _QUOTED: Final = re.compile(r"'[^']*'")
@@ -69,6 +71,12 @@ def suggest_directory(directory: Path | None) -> None:
     """Give suggested `dev` commands that `--dir`, if there is one."""
     if directory is not None:
         _data()[_DIRECTORY] = str(directory)
+
+
+def suggest_variables(servers: Sequence[str], certificates: Path) -> None:
+    """Put ORB_SERVERS and ORB_CERTS before suggestions: they may be set for this command only."""
+    listed, folder = shlex.quote(",".join(servers)), shlex.quote(str(certificates))
+    _data()[_VARIABLES] = f"ORB_SERVERS={listed} ORB_CERTS={folder}"
 
 
 def named_context(option: str | None) -> str | None:
@@ -126,11 +134,18 @@ def _split(word: str) -> Sequence[str]:
 def _completed(
     text: str, context: str | None, environment: str | None, directory: str | None = None
 ) -> str:
+    variables = _data().get(_VARIABLES)
+    if variables:  # a text can come here twice, and get its `-e` only the second time
+        text = text.replace(f"`{variables} orbctl ", "`orbctl ")
+
     def completed(found: re.Match[str]) -> str:
         words, name = set(_QUOTED.sub("", found[1]).split()), found[2]
         parts = ["orbctl"]
-        if context and name not in _WITHOUT_CLUSTER and "--context" not in words:
-            parts.append(f"--context {shlex.quote(context)}")
+        if name not in _WITHOUT_CLUSTER and "--context" not in words:
+            if context:
+                parts.append(f"--context {shlex.quote(context)}")
+            elif variables:
+                parts.insert(0, variables)
         if environment and name not in _WITHOUT_ENVIRONMENT and not words & {"-e", "--env"}:
             parts.append(f"-e {environment}")
         parts.append(found[1])

@@ -134,6 +134,21 @@ def test_a_context_from_the_variable_is_named(
     assert suggested(orbctl("forget", "n1").stderr) == ["orbctl --context prod drain n1"]
 
 
+def test_the_variables_of_a_cluster_are_named_if_a_context_leads_to_another(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    cluster.nodes = [a_node_view("n1")]
+    cluster.services = [a_service_view(environment="staging", message="`orbctl down shop`")]
+    assert suggested(orbctl("forget", "n1").stderr) == ["orbctl drain n1"]
+    save(Context(name="prod", servers=("localhost:1",), certificates=Path("/prod")))
+    variables = " ".join(f"{name}={os.environ[name]}" for name in ("ORB_SERVERS", "ORB_CERTS"))
+    shown = orbctl("forget", "n1").stderr + orbctl("ls").stdout
+    assert re.findall("`([^`]*)`", shown) == [
+        f"{variables} orbctl drain n1",
+        f"{variables} orbctl -e staging down shop",
+    ]
+
+
 @pytest.mark.parametrize(
     ("implied", "options", "own", "expected"),
     [
