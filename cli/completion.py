@@ -1,8 +1,10 @@
 """`orbctl completion`, and the names that a shell completes for each command."""
 
+import io
 import os
 from collections import Counter
 from collections.abc import Callable, Iterable
+from contextlib import redirect_stderr
 from typing import TYPE_CHECKING, Final, cast
 
 import click
@@ -96,7 +98,8 @@ def _described_kind(ctx: "click.Context") -> str:
 
 
 def _matching_names(ctx: "click.Context", kind: str, incomplete: str) -> "list[str]":
-    return [name for name in _known(ctx, kind) if name.startswith(incomplete)]
+    with redirect_stderr(io.StringIO()):  # a warning would land in the line that is being typed
+        return [name for name in _known(ctx, kind) if name.startswith(incomplete)]
 
 
 def _known(ctx: "click.Context", kind: str) -> "list[str]":

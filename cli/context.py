@@ -77,7 +77,7 @@ def use(name: str) -> None:
 
 def _why_not_used(name: str) -> str:
     """Why commands in this folder do not use the current context; empty if they do."""
-    for variable in ("ORB_CONTEXT", "ORB_SERVERS"):
+    for variable in contexts.CLUSTER_VARIABLES:
         if os.environ.get(variable, name) not in {"", name}:
             return f"{variable} is set"
     with suppress(OrbError):

@@ -19,6 +19,8 @@ SERVERS_PER_CONTEXT_MAX: Final = 9
 """Addresses in one context; more are refused."""
 
 NO_CLUSTER: Final = "start a local cluster with `orbctl dev`, or name one with `orbctl context add`"
+CLUSTER_VARIABLES: Final = ("ORB_CONTEXT", "ORB_SERVERS")
+"""Each chooses a cluster. The first one wins."""
 FROM_VARIABLES: Final = "(environment)"
 """The name of the context that ORB_SERVERS and ORB_CERTS describe."""
 

@@ -12,10 +12,17 @@ import click
 from click.core import ParameterSource
 
 from cli.completion import completes
-from cli.contexts import FROM_VARIABLES, Context, all_contexts, has_contexts, resolve
+from cli.contexts import (
+    CLUSTER_VARIABLES,
+    FROM_VARIABLES,
+    Context,
+    all_contexts,
+    has_contexts,
+    resolve,
+)
 from cli.formatting import parse_duration
 from cli.queries import Declined
-from cli.screen import note
+from cli.screen import note, note_once
 from cli.suggestions import OPTIONS, imply_environment, in_scope, named_context, suggest_variables
 from orb.config_kinds import NAME
 from orb.errors import InvalidInput, OrbError, Unavailable
@@ -82,6 +89,11 @@ class Scope:
             imply_environment(found.environment)
             if found.name == FROM_VARIABLES and has_contexts():  # else no other cluster is known
                 suggest_variables(found.servers, found.certificates)
+            elif self.context_name is None and all(map(os.environ.get, CLUSTER_VARIABLES)):
+                note_once(
+                    f"warning: ORB_SERVERS is ignored, because ORB_CONTEXT names {found.name}\n"
+                    "  → unset the one that you do not mean"
+                )
         return self._found[0]
 
     @property

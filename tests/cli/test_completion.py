@@ -18,6 +18,7 @@ from tests.cli.fake_control import (
     a_replica_view,
     a_service_view,
 )
+from tests.cli.test_suggestions import use_context
 
 
 def offered(*words: str) -> list[str]:
@@ -101,3 +102,13 @@ def test_a_command_of_another_tool_is_no_error_while_it_is_typed() -> None:
 def test_the_input_of_the_terminal_is_not_read_as_a_manifest() -> None:
     with CliRunner().isolation("services: {web: {image: i}}"):
         assert offered("apply", "-f", "-", "w") == ["w"]
+
+
+def test_no_warning_lands_in_the_line_that_is_being_typed(
+    orbctl: Orbctl, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    del orbctl
+    use_context(monkeypatch)
+    monkeypatch.setenv("ORB_CONTEXT", "prod")
+    monkeypatch.setenv("ORB_SERVERS", "localhost:1")
+    assert (offered("logs", ""), capsys.readouterr().err) == ([], "")

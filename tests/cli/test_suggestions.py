@@ -134,6 +134,19 @@ def test_a_context_from_the_variable_is_named(
     assert suggested(orbctl("forget", "n1").stderr) == ["orbctl --context prod drain n1"]
 
 
+def test_two_variables_that_choose_a_cluster_cause_a_warning(
+    orbctl: Orbctl, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    use_context(monkeypatch)
+    monkeypatch.setenv("ORB_CONTEXT", "prod")
+    monkeypatch.setenv("ORB_SERVERS", "localhost:1")
+    assert orbctl("get", "nodes", "-o", "json").stderr == (
+        "warning: ORB_SERVERS is ignored, because ORB_CONTEXT names prod\n"
+        "  → unset the one that you do not mean\n"
+    )
+    assert orbctl("--context", "prod", "get", "nodes", "-o", "json").stderr == ""
+
+
 def test_the_variables_of_a_cluster_are_named_if_a_context_leads_to_another(
     orbctl: Orbctl, cluster: FakeCluster
 ) -> None:
