@@ -22,7 +22,7 @@ from controlplane.reconcilers.replica_tasks import (
 from controlplane.reconcilers.returning import cannot_start, has_finished_with, was_scaled_away
 from controlplane.reconcilers.successor import Planned, Successor
 from controlplane.reconcilers.survey import Survey
-from controlplane.scheduler.affinity import last_served
+from controlplane.scheduler.affinity import is_tied, last_served
 from controlplane.state import colocation
 from controlplane.state.commands import CreateTasks, StopTasks
 from controlplane.state.former_revisions import is_outgoing
@@ -49,7 +49,7 @@ def lost_room(survey: Survey) -> Iterator[CreateTasks | StopTasks]:
                 continue
             if not _fits(survey, old, known):
                 continue
-            if not _fits(survey, place, known) or finds_no_room_with_sharers(survey, place):
+            if not _fits(survey, place, known) or _may_leave_sharers(survey, old, place):
                 waiting = tuple(task.id for task in place.wanted)
                 yield StopTasks(tasks=waiting, reason="no node takes it: the old version returns")
                 yield creation(old, Cause.UPDATE, f"stays at release {old.revision}")
@@ -80,6 +80,14 @@ def _as_before(survey: Survey, place: Place) -> Place | None:
         return None
     may_start = survey.may_start(service, place.replica) and not starts_no_tasks(survey, service)
     return old if may_start else None
+
+
+def _may_leave_sharers(survey: Survey, old: Place, place: Place) -> bool:
+    """Whether the new task has no room beside its sharers, and the *old* one may run elsewhere. The
+    scheduler would lead one with sidecars to the sharers too."""
+    state, task = survey.state, old.last
+    is_free = task and (colocation.joins_as_before(state, task) or not is_tied(state, task))
+    return bool(is_free) and finds_no_room_with_sharers(survey, place)
 
 
 def _is_data_taken(survey: Survey, service: Service, revision: int) -> bool:

@@ -6,6 +6,7 @@ from controlplane.api.look import Filter
 from controlplane.api.status import status
 from controlplane.state.commands import RegisterNode, ReportTasks
 from orb.lifecycle import Availability
+from orb.resources import Resources
 from orb.spec import Dependency, Mount, MountKind, Placement, ServiceSpec, VolumeSpec
 from tests.api.looks import a_look
 from tests.factories import a_service_spec, a_volume, joining, some_facts, some_resources
@@ -50,6 +51,21 @@ def test_the_old_version_returns_if_the_room_beside_a_sharer_is_lost() -> None:
     resize(cluster, "n1", 0.3)
     cluster.run(15)
     assert cluster.living()[-1] == "web/1@n1 r2 RUNNING"
+
+
+def test_one_with_a_sidecar_waits_quietly_for_that_room() -> None:
+    cluster, side = with_nodes(0.3, 0.1), joining("side", "web", replicas=1, needs=Resources())
+    cluster.apply_app(sized("db", 0.2), sized("web", 0.1, on="n2"), side)
+    cluster.run(40)
+    cluster.stops_slowly = True
+    db = replace(sized("db", 0.2, a_volume()), depends_on=AFTER_HUGE)
+    cluster.apply_app(sized("huge", 9), db, sized("web", 0.1, a_volume()), side)
+    cluster.run(1)
+    resize(cluster, "n1", 0.2)
+    cluster.run(15)
+    cluster.log.clear()
+    cluster.run(30)
+    assert cluster.log == []
 
 
 def test_an_old_task_may_use_the_room_that_is_kept_for_its_new_version() -> None:
