@@ -34,7 +34,7 @@ def data_in_use(survey: Survey, service: Service) -> str | None:
     task = next(holders_of_data(survey, service), None)
     if task is None:
         return None
-    name = _named_for(service, task)
+    name = named_for(service, task)
     if _is_away(survey, task):
         return f"waits for the release that removes {name}, which could start again with its data"
     return f"waits for {name} to stop, which still has its data"
@@ -217,7 +217,7 @@ def _comes_back(survey: Survey, service: Service, task: Task) -> bool:
     return is_removed and any(one.id == task.id for one in survey.about_to_leave)
 
 
-def _named_for(service: Service, task: Task) -> str:
+def named_for(service: Service, task: Task) -> str:
     """The replica of the task, with its app and environment where these are others."""
     mine, app = service.key.owner, task.replica.owner.owner
     name = task.replica.name

@@ -253,8 +253,23 @@ def why_it_is_kept(survey: Survey, task: Task) -> str:
         return ""
     for place in survey.parts(whole):
         if task in place.wanted and must_stop_first(survey, place):
-            return "" if _follows_later(survey, place) else why_no_node_takes(survey, place)
+            if _follows_later(survey, place):
+                return ""
+            return _why_update_is_first(survey, place) or why_no_node_takes(survey, place)
     return ""
+
+
+def _why_update_is_first(survey: Survey, place: Place) -> str:
+    """Why an old task with volumes stays while a new one starts beside it; empty if it need not.
+    The scheduler would give its next task no node, so nothing would serve."""
+    state, service = survey.state, place.service
+    if not place.stays_at or not state.specs[service.key, place.stays_at].named_volumes:
+        return ""
+    tasks = state.tasks_in(place.replica.key)
+    new = [one for one in tasks if one.wanted and one.node and one.revision == service.revision]
+    if not new or any(map(survey.is_proven, new)):
+        return ""
+    return "its new version is not ready, and the old one cannot start again beside that"
 
 
 def held_up(survey: Survey, key: ServiceKey) -> dict[ReplicaKey, Place]:
@@ -301,7 +316,7 @@ def _to_move(survey: Survey, leaving: Sequence[Place], plan: DrainPlan) -> Itera
             continue
         if has_to_stop_first and (plan.is_full or _follows_later(survey, place)):
             continue
-        if cannot_stop(survey, place):
+        if cannot_stop(survey, place) or _why_update_is_first(survey, place):
             continue
         if has_to_stop_first and why_it_fits_nowhere(survey, place, place.revision):
             continue

@@ -2,12 +2,16 @@
 
 from collections.abc import Iterator, Sequence
 
+from controlplane.reconcilers.braked import cannot_stop
 from controlplane.reconcilers.data_in_use import holders_of_data
 from controlplane.reconcilers.dependencies import waits_only_for_data
-from controlplane.reconcilers.fitting import fitting_together
-from controlplane.reconcilers.replica_tasks import Place
-from controlplane.reconcilers.successor import tasks_of
-from controlplane.reconcilers.survey import Survey
+from controlplane.reconcilers.fitting import fitting_together, why_it_fits_nowhere
+from controlplane.reconcilers.replica_tasks import Place, stopped
+from controlplane.reconcilers.restarting_givers import is_down
+from controlplane.reconcilers.successor import Successor, tasks_of
+from controlplane.reconcilers.survey import NO_NODE_MS, Survey
+from controlplane.state.commands import StopTasks
+from controlplane.state.former_revisions import PROVEN_FIRST_RULES
 from controlplane.state.tables import Service
 
 
@@ -22,6 +26,39 @@ def stopping_for_heirs(survey: Survey, stuck: Sequence[Place]) -> list[Place]:
     waiting = (place.service for place in group if not place.service.is_open)
     is_enough = all(task.id in gone for one in waiting for task in holders_of_data(survey, one))
     return first if is_enough else []
+
+
+def in_their_own_way(survey: Survey) -> Iterator[StopTasks]:
+    """In a rollback or an undo, stop old tasks that have both the only place for their successors
+    and the data of a service that is down. Otherwise that one would stay down for good."""
+    for key, places in survey.kept.items() if survey.state.unplaced else ():
+        service = survey.state.services[key]
+        release = survey.release_of(service)
+        if release is None or not release.restores or not service.is_open or service.stops_first:
+            continue
+        if survey.is_held(service) or survey.has_both(service):
+            continue
+        waiting = [place for place in places if _has_waiting_successor(survey, place)]
+        if any(is_down(survey, heir) for heir in _heirs(survey, waiting)):
+            old = (t for one in waiting if _needs_own_place(survey, one) for t in one.wanted)
+            tasks = [task.id for task in old if survey.left_data(service, task.revision)]
+            successor = service.revision if survey.state.rules >= PROVEN_FIRST_RULES else 0
+            reason = f"update to release {service.revision}"
+            yield from stopped({(reason, successor): tasks} if tasks else {})
+
+
+def _has_waiting_successor(survey: Survey, place: Place) -> bool:
+    new = [task for task in place.wanted if task.revision == place.service.revision]
+    waits = all(task.node is None and survey.now - task.since > NO_NODE_MS for task in new)
+    return waits and 0 < len(new) < len(place.wanted)
+
+
+def _needs_own_place(survey: Survey, place: Place) -> bool:
+    """Whether the new task finds a node once the old one has stopped, and only then."""
+    revision = place.service.revision
+    if cannot_stop(survey, place) or why_it_fits_nowhere(survey, place, revision):
+        return False
+    return bool(Successor(survey, place, revision, {}).objection)
 
 
 def _heirs(survey: Survey, stuck: Sequence[Place]) -> Iterator[Service]:

@@ -22,7 +22,7 @@ from controlplane.reconcilers.fitting import (
     why_it_fits_nowhere,
 )
 from controlplane.reconcilers.growing import one_per_node
-from controlplane.reconcilers.heirs import stopping_for_heirs
+from controlplane.reconcilers.heirs import in_their_own_way, stopping_for_heirs
 from controlplane.reconcilers.moving_sidecars import holds_only_left
 from controlplane.reconcilers.named_data import why_data_is_away
 from controlplane.reconcilers.never_ready import never_ready
@@ -70,6 +70,7 @@ def rollout(survey: Survey) -> Iterator[CreateTasks | StopTasks]:
         is_marked = survey.state.rules >= PAUSES_SERVICES_RULES
         yield StopTasks(tasks=late, reason=reason, never_ready=is_marked)
     yield from _left_by_completed(survey)
+    yield from in_their_own_way(survey)
     chosen = without_early_sidecars(survey, without_held(survey, list(_chosen(survey))))
     chosen = without_unfit_sharers(survey, chosen)
     yield from _overtaken(survey, chosen)
