@@ -144,12 +144,14 @@ def unfinished(
     found += hosts.without_certificate(state)
     for service in placements.maintained(state):
         found += _of_service(state, service)
-    found += [*_releases(state, waiting), *crowded(state, _possible)]
+    found += [*_releases(state, waiting), *crowded(state, possible_nodes)]
     for task in state.tasks.values():
         if task.desired is Desired.STOP and not task.ended:
             found.append(f"{_words(task)} was told to stop and has not")
         if task.state is TaskState.NEW:
-            found += (f"{_words(task)} could be on {n}" for n in islice(_possible(state, task), 1))
+            found += (
+                f"{_words(task)} could be on {n}" for n in islice(possible_nodes(state, task), 1)
+            )
     return found
 
 
@@ -328,7 +330,7 @@ def _has_failed(state: State, service: Service) -> bool:
     return state.releases[app.key][app.release].status in held
 
 
-def _possible(
+def possible_nodes(
     state: State, task: Task, among: Iterable[NodeName] | None = None
 ) -> Iterator[NodeName]:
     """The nodes, *among* these or all, with enough resources, by a simple calculation."""
@@ -374,7 +376,7 @@ def still_there(state: State, name: NodeName) -> Iterator[tuple[str, NodeName]]:
             others = (one for one in state.tasks_in(task.replica) if one.wanted)
             next_one = next((one for one in others if one.state is TaskState.NEW), task)
             newest = replace(next_one, revision=service.revision)
-            fit = _possible(state, newest, _possible(state, next_one))
+            fit = possible_nodes(state, newest, possible_nodes(state, next_one))
             yield from ((_words(task), other) for other in islice(fit, 1))
 
 

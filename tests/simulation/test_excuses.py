@@ -9,8 +9,8 @@ from controlplane.state.commands import AssignTasks, DeleteApp, ReportTasks
 from controlplane.state.rules import FIRST_RELEASE
 from controlplane.state.tables import State, Task
 from controlplane.state.view import View
-from orb.ids import AppKey, NodeName
-from orb.lifecycle import TaskState
+from orb.ids import AppKey, NodeName, ServiceKey
+from orb.lifecycle import Availability, TaskState
 from orb.spec import (
     Dependency,
     Mount,
@@ -22,11 +22,14 @@ from orb.spec import (
     VolumeSpec,
 )
 from orb.work import Report
-from tests.reconcilers.test_joiners import SIDE, WEB, Real
+from tests.reconcilers.test_joiners import SIDE, WEB, Real, newest
+from tests.reconcilers.test_room_of_old_versions import resize, sized, with_nodes
 from tests.reconcilers.test_waiting_for_named_volume import EXTERNAL, FILES, PGDATA, apply, service
+from tests.reconcilers.test_waiting_givers import FOLDER, nfs
+from tests.simulation.checks import possible_nodes, still_there
 from tests.simulation.features import with_container
 from tests.simulation.fitting import fits_nowhere
-from tests.simulation.placements import may_go
+from tests.simulation.placements import may_go, waits_for_data
 
 
 def oldest(cluster: Real, replica: str) -> Task:
@@ -220,3 +223,45 @@ def test_a_taken_port_on_the_node_where_a_removed_app_has_left_the_volume(
     web = with_port(service("web", where="==n2"), 81)
     apply(cluster, "shop", with_port(service("db", PGDATA), port), web)
     assert is_excused(cluster, "db/1") is expected
+
+
+@pytest.mark.parametrize(("cpus", "expected"), [(9, True), (0.2, False)])
+def test_an_exchange_in_which_the_other_service_fits_nowhere(
+    cpus: float, *, expected: bool
+) -> None:
+    """No task of `db` has the volume yet, only its open revision."""
+    cluster = with_nodes(1)
+    for db in (sized("db", 0.2), sized("db", 9, nfs("a"))):
+        cluster.apply_app(db, sized("web", 0.1, nfs("b")))
+        cluster.run(40)
+    cluster.apply_app(sized("db", cpus, nfs("b")), sized("web", 0.1, nfs("a")))
+    web = cluster.state.services[ServiceKey("default", "shop", "web")]
+    assert waits_for_data(cluster.state, web) is expected
+
+
+@pytest.mark.parametrize(("takes_folder", "expected"), [(True, []), (False, ["n2"])])
+def test_a_replica_on_a_drained_node_whose_old_data_is_taken(
+    expected: list[str], *, takes_folder: bool
+) -> None:
+    cluster = with_nodes(0.1, 0.5)
+    cluster.apply_app(sized("db", 0.2, nfs("a")), sized("web", 0.1, FOLDER))
+    cluster.run(10)
+    cluster.apply_app(sized("db", 9, *[FOLDER] * takes_folder), sized("web", 0.1, nfs("a")))
+    cluster.run(10)
+    cluster.set_availability("n1", Availability.DRAINING)
+    assert [node for _, node in still_there(cluster.state, NodeName("n1"))] == expected
+
+
+@pytest.mark.parametrize(("own", "expected"), [(("/srv/files",), []), ((), ["n2"])])
+def test_a_successor_that_waits_for_the_node_with_its_own_folder(
+    own: tuple[str, ...], expected: list[str]
+) -> None:
+    cluster = with_nodes(0.1)
+    cluster.apply_app(sized("web", 0.1, FOLDER))
+    cluster.run(10)
+    cluster.apply_app(sized("web", 0.05, FOLDER))
+    cluster.run(5)
+    resize(cluster, "n2", 1)
+    state, task = cluster.state, newest(cluster, "web/1")
+    state.replicas[task.replica] = replace(state.replicas[task.replica], local_paths=own)
+    assert list(possible_nodes(state, task)) == expected
