@@ -3,7 +3,7 @@
 If another service took the data in that moment, the replica could run neither version.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import chain
 
@@ -12,7 +12,7 @@ from controlplane.reconcilers.data_moves import Services
 from controlplane.reconcilers.replica_tasks import Place, is_over, next_try_at
 from controlplane.reconcilers.survey import NO_NODE_MS, Survey
 from controlplane.state.former_revisions import folders_of, own_name, volumes_of
-from controlplane.state.tables import Service
+from controlplane.state.tables import Service, SpecKey
 from orb.lifecycle import TaskState
 
 
@@ -45,13 +45,23 @@ def _other_givers(survey: Survey, service: Service) -> Iterator[tuple[Service, i
         old = survey.retained_revision(other) if other.is_open else None
         if old and has_left_data(survey, service, service.revision, other, old):
             yield other, old
-    names = {*filter(None, map(own_name, spec.task.container.mounts))}
-    for key in (key for key in survey.kept if key.owner != app) if names else ():
-        other = survey.state.services[key]
-        old = survey.retained_revision(other) or other.opened
-        is_near = old not in {0, other.revision} and names & survey.data_moves.data(key, old)
-        if is_near and survey.takes(service, names & survey.left_data(other, old)):
-            yield other, old
+    for name in filter(None, map(own_name, spec.task.container.mounts)):
+        for key, old in _givers(survey).get(name, ()):
+            if key.owner != app and survey.takes(service, [name]):
+                yield survey.state.services[key], old
+
+
+def _givers(survey: Survey) -> Mapping[str, Sequence[SpecKey]]:
+    """The older revisions that may start again, by the data that they have left. Every waiting
+    service with a named volume asks, so all apps are searched only once in a pass."""
+    if not survey.givers:
+        found: dict[str, list[SpecKey]] = {}
+        for service in map(survey.state.services.__getitem__, survey.kept):
+            old = survey.retained_revision(service) or service.opened
+            for data in survey.left_data(service, old):
+                found.setdefault(data, []).append((service.key, old))
+        survey.givers[None] = found
+    return survey.givers[None]
 
 
 def _restarts(survey: Survey, place: Place) -> bool:

@@ -76,6 +76,8 @@ class Survey(TaskSurvey):
     """Caches the replicas that wait for their next task, by the node of their last one."""
     taken_room: dict[AppKey, tuple[Service, str] | None] = field(default_factory=dict)
     """Caches which service of a release keeps a replica down, and how."""
+    givers: dict[None, Mapping[str, Sequence[SpecKey]]] = field(default_factory=dict)
+    """Caches the older revisions that may start again, by the data that they have left."""
     _exchanges: dict[AppKey, Mapping[ServiceKey, int]] = field(default_factory=dict)
     _old_homes: dict[ServiceKey, Collection[NodeName]] = field(default_factory=dict)
     _retained_revisions: dict[ServiceKey, int | None] = field(default_factory=dict)

@@ -119,3 +119,18 @@ def test_a_rollback_stops_a_task_that_has_both_the_data_and_the_room() -> None:
     cluster.run(90, 2_000)
     assert cluster.living() == ["db/1@n2 r3 RUNNING", "web/1@n1 r3 RUNNING"]
     assert cluster.release() == (3, ReleaseStatus.DONE, "")
+
+
+def test_such_a_rollback_keeps_to_parallelism() -> None:
+    def web(mount: Mount) -> ServiceSpec:
+        return replace(sized("web", 0.05, mount, on="n1"), replicas=2)
+
+    cluster = with_db(db(0.2, nfs("data")), web(FOLDER))
+    cluster.apply_app(db(0.2), web(nfs("data")))
+    cluster.run(10)
+    cluster.stops_slowly = True
+    cluster.behaviour = lambda t: failed(t) if (t.replica.name, t.revision) == ("db/1", 2) else None
+    for _ in range(60):
+        cluster.run(1, 1_000)
+        assert any(one.startswith("web/") for one in serving(cluster))
+    assert serving(cluster) == ["db/1 r3", "web/1 r3", "web/2 r3"]
