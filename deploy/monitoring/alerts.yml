@@ -1,11 +1,13 @@
 # Example alerts for Prometheus 2.42 or newer. Each description names a command with details.
 # Most metrics come from the leader. When another server takes over, `max by` keeps the labels of an
 # alert, and `keep_firing_for` keeps it firing until that server is scraped.
+# Several clusters need different values of the label `cluster`, or a healthy one hides the alerts
+# of another: see docs/metrics.md.
 groups:
   - name: orb
     rules:
       - alert: OrbNoLeader
-        expr: max(orb_raft_leader_known) == 0 or absent(orb_raft_leader_known)
+        expr: max by (cluster) (orb_raft_leader_known) == 0 or absent(orb_raft_leader_known)
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -14,7 +16,7 @@ groups:
 
       # Only the leader reports nodes and services.
       - alert: OrbLeaderNotScraped
-        expr: max(orb_raft_leader_known) == 1 unless max(orb_raft_is_leader) == 1
+        expr: max by (cluster) (orb_raft_leader_known) == 1 unless max by (cluster) (orb_raft_is_leader) == 1
         for: 5m
         labels: { severity: critical }
         annotations:
@@ -25,8 +27,8 @@ groups:
       # followers keep their connection to one that hangs.
       - alert: OrbServerDown
         expr: >-
-          max by (member) (orb_raft_member_up and ignoring (member) orb_raft_is_leader == 1) == 0
-          or max by (member) (orb_raft_member_up) == 0
+          max by (cluster, member) (orb_raft_member_up and ignoring (member) orb_raft_is_leader == 1) == 0
+          or max by (cluster, member) (orb_raft_member_up) == 0
         for: 2m
         keep_firing_for: 2m
         labels: { severity: warning }
@@ -35,7 +37,7 @@ groups:
           description: The cluster works as long as a majority of the servers runs. See `orbctl server list`.
 
       - alert: OrbNodeDown
-        expr: max by (node) (orb_node_up) == 0
+        expr: max by (cluster, node) (orb_node_up) == 0
         for: 1m
         keep_firing_for: 2m
         labels: { severity: warning }
@@ -45,7 +47,7 @@ groups:
 
       # Servers that have lost their data know no nodes and services, so no other alert fires.
       - alert: OrbForeignNodes
-        expr: max(orb_foreign_nodes) > 0
+        expr: max by (cluster) (orb_foreign_nodes) > 0
         for: 2m
         keep_firing_for: 2m
         labels: { severity: critical }
@@ -54,7 +56,7 @@ groups:
           description: The servers may have lost their data. Tasks on these nodes keep running, but are neither restarted nor monitored. See `orbctl status`.
 
       - alert: OrbNodeEngineDown
-        expr: max by (node) (orb_node_runtime_up) == 0 and max by (node) (orb_node_up) == 1
+        expr: max by (cluster, node) (orb_node_runtime_up) == 0 and max by (cluster, node) (orb_node_up) == 1
         for: 2m
         keep_firing_for: 2m
         labels: { severity: warning }
@@ -64,7 +66,7 @@ groups:
 
       # Requests that reach no proxy are not counted, and all replicas may be ready.
       - alert: OrbNodeProxyFailing
-        expr: max by (node) (orb_node_proxy_problems) > 0 and max by (node) (orb_node_up) == 1
+        expr: max by (cluster, node) (orb_node_proxy_problems) > 0 and max by (cluster, node) (orb_node_up) == 1
         for: 12m  # five requests of any client can count as a redirect loop for ten minutes
         keep_firing_for: 2m
         labels: { severity: warning }
@@ -73,7 +75,7 @@ groups:
           description: Ports or host names of services may not answer there. `orbctl status` names the cause.
 
       - alert: OrbNodeProblem
-        expr: max by (node) (orb_node_problem) > 0 and max by (node) (orb_node_up) == 1
+        expr: max by (cluster, node) (orb_node_problem) > 0 and max by (cluster, node) (orb_node_up) == 1
         for: 10m
         keep_firing_for: 2m
         labels: { severity: warning }
@@ -82,7 +84,7 @@ groups:
           description: A disk of volumes may be read-only, for example. `orbctl status` names the cause.
 
       - alert: OrbDecisionsFailing
-        expr: max(orb_failing_decisions) > 0
+        expr: max by (cluster) (orb_failing_decisions) > 0
         for: 5m
         keep_firing_for: 2m
         labels: { severity: warning }
@@ -91,7 +93,7 @@ groups:
           description: Releases may not continue, and tasks may not be replaced. See `orbctl status`.
 
       - alert: OrbEvictionsPaused
-        expr: max(orb_brake_engaged) == 1
+        expr: max by (cluster) (orb_brake_engaged) == 1
         for: 1m
         keep_firing_for: 2m
         labels: { severity: critical }
@@ -101,8 +103,8 @@ groups:
 
       - alert: OrbServiceNotReady
         expr: >-
-          max by (environment, app, service) (orb_service_ready_replicas)
-          < max by (environment, app, service) (orb_service_desired_replicas)
+          max by (cluster, environment, app, service) (orb_service_ready_replicas)
+          < max by (cluster, environment, app, service) (orb_service_desired_replicas)
         for: 5m
         keep_firing_for: 2m
         labels: { severity: warning }
@@ -113,11 +115,11 @@ groups:
       # Not for a service that is scaled to zero. A global one without a node also desires none.
       - alert: OrbServiceFailing
         expr: >-
-          sum by (environment, app, service) (rate(orb_service_errors_total[5m]))
-          > 0.05 * sum by (environment, app, service) (rate(orb_service_requests_total[5m]))
+          sum by (cluster, environment, app, service) (rate(orb_service_errors_total[5m]))
+          > 0.05 * sum by (cluster, environment, app, service) (rate(orb_service_requests_total[5m]))
           unless (
-            max by (environment, app, service) (orb_service_desired_replicas) == 0
-            unless max by (environment, app, service) (orb_service_global) == 1
+            max by (cluster, environment, app, service) (orb_service_desired_replicas) == 0
+            unless max by (cluster, environment, app, service) (orb_service_global) == 1
           )
         for: 5m
         labels: { severity: warning }
@@ -126,7 +128,7 @@ groups:
           description: See `orbctl -e {{ $labels.environment }} logs {{ $labels.app }}.{{ $labels.service }}`. Errors of revision 0 mean that no replica was ready or accepted connections.
 
       - alert: OrbServiceLagUnknown
-        expr: max by (environment, app, service) (orb_service_lag_unknown) == 1
+        expr: max by (cluster, environment, app, service) (orb_service_lag_unknown) == 1
         for: 5m
         keep_firing_for: 2m
         labels: { severity: warning }
@@ -135,7 +137,7 @@ groups:
           description: Autoscaling does not follow the queue. See `orbctl -e {{ $labels.environment }} describe {{ $labels.app }}.{{ $labels.service }}`.
 
       - alert: OrbReleaseFailed
-        expr: max by (environment, app) (orb_app_release_failed) == 1
+        expr: max by (cluster, environment, app) (orb_app_release_failed) == 1
         for: 1m
         keep_firing_for: 2m
         labels: { severity: warning }
@@ -145,7 +147,7 @@ groups:
 
       # It ends after an hour, because the good version runs again.
       - alert: OrbReleaseRolledBack
-        expr: time() - max by (environment, app) (orb_app_rollback_timestamp_seconds) < 3600
+        expr: time() - max by (cluster, environment, app) (orb_app_rollback_timestamp_seconds) < 3600
         keep_firing_for: 2m
         labels: { severity: warning }
         annotations:
@@ -153,14 +155,14 @@ groups:
           description: See `orbctl -e {{ $labels.environment }} rollout history {{ $labels.app }}`.
 
       - alert: OrbReplicaRestarts
-        expr: max by (environment, app, service, replica) (increase(orb_replica_restarts_total[15m])) > 3
+        expr: max by (cluster, environment, app, service, replica) (increase(orb_replica_restarts_total[15m])) > 3
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.app }}.{{ $labels.service }}/{{ $labels.replica }} in {{ $labels.environment }} restarts repeatedly"
           description: See `orbctl -e {{ $labels.environment }} describe {{ $labels.app }}.{{ $labels.service }}/{{ $labels.replica }}`.
 
       - alert: OrbNodeDiskFull
-        expr: max by (node, path) (orb_node_disk_free_bytes / orb_node_disk_size_bytes) < 0.1
+        expr: max by (cluster, node, path) (orb_node_disk_free_bytes / orb_node_disk_size_bytes) < 0.1
         for: 5m
         keep_firing_for: 2m
         labels: { severity: warning }
@@ -169,7 +171,7 @@ groups:
           description: On a full disk, tasks fail and images cannot be loaded. See `orbctl top nodes`.
 
       - alert: OrbNodeInodesFull
-        expr: max by (node, path) (orb_node_disk_inodes_used_ratio) > 0.9
+        expr: max by (cluster, node, path) (orb_node_disk_inodes_used_ratio) > 0.9
         for: 5m
         keep_firing_for: 2m
         labels: { severity: warning }
@@ -187,7 +189,7 @@ groups:
           description: A server with a full disk cannot store changes. Free some space for its data folder.
 
       - alert: OrbCertificateExpires
-        expr: max by (kind, name) (orb_certificate_renewal_due) == 1
+        expr: max by (cluster, kind, name) (orb_certificate_renewal_due) == 1
         keep_firing_for: 2m
         labels: { severity: warning }
         annotations:
@@ -195,7 +197,7 @@ groups:
           description: Connections with it fail after that. `orbctl status` names the remedy.
 
       - alert: OrbCertificateMissing
-        expr: max by (host) (orb_certificate_missing) == 1
+        expr: max by (cluster, host) (orb_certificate_missing) == 1
         for: 15m
         keep_firing_for: 2m
         labels: { severity: warning }

@@ -294,3 +294,23 @@ tests:
             exp_annotations:
               summary: The node n1 reports a problem
               description: A disk of volumes may be read-only, for example. `orbctl status` names the cause.
+
+  # A healthy cluster hides nothing of another one with the same names.
+  - interval: 1m
+    input_series:
+      - { series: 'orb_raft_leader_known{cluster="a"}', values: "1x10" }
+      - { series: 'orb_raft_leader_known{cluster="b"}', values: "1x10" }
+      - { series: 'orb_raft_leader_known{cluster="c"}', values: "0x10" }
+      - { series: 'orb_node_up{cluster="a",node="n1"}', values: "1x10" }
+      - { series: 'orb_node_up{cluster="b",node="n1"}', values: "0x10" }
+      - { series: 'orb_service_desired_replicas{cluster="a",environment="prod",app="shop",service="web"}', values: "3x10" }
+      - { series: 'orb_service_desired_replicas{cluster="b",environment="prod",app="shop",service="web"}', values: "3x10" }
+      - { series: 'orb_service_ready_replicas{cluster="a",environment="prod",app="shop",service="web"}', values: "3x10" }
+      - { series: 'orb_service_ready_replicas{cluster="b",environment="prod",app="shop",service="web"}', values: "0x10" }
+    promql_expr_test:
+      - expr: count by (alertname, cluster) (ALERTS{alertname!="OrbLeaderNotScraped",alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="OrbNoLeader",cluster="c"}', value: 1 }
+          - { labels: '{alertname="OrbNodeDown",cluster="b"}', value: 1 }
+          - { labels: '{alertname="OrbServiceNotReady",cluster="b"}', value: 1 }
