@@ -10,8 +10,8 @@ scrape_configs:
       - url: http://127.0.0.1:7402/sd
 
   # The metrics of your own services: of those whose containers have the label `metrics` with the
-  # port where they answer, as `labels: { metrics: "9100" }` in a manifest. Nodes let only each other
-  # reach tasks, so this needs a Prometheus on one of them.
+  # port where they answer, as `labels: { metrics: "9100" }` in a manifest. The firewalls of nodes
+  # should let only nodes reach tasks (docs/install.md): run Prometheus on one, or allow its address.
   - job_name: apps
     http_sd_configs:
       - url: http://127.0.0.1:7402/sd/tasks
