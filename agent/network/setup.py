@@ -13,7 +13,7 @@ from pathlib import Path
 from random import Random
 from typing import Final
 
-from agent.config import AgentConfig, ProxyKind
+from agent.config import AgentConfig, ProxyKind, RuntimeKind
 from agent.contents import Contents
 from agent.mesh.commands import SystemCommands
 from agent.mesh.mesh import Mesh
@@ -187,7 +187,13 @@ def _blocks(servers: Sequence[str], reporter: Reporter) -> Blocks:
 
 def _skipped_rules(config: AgentConfig, firewall: Firewall | None, blocks: Blocks) -> SkippedRules:
     own = next(iter(config.container_ranges), "")  # for a cluster without a container network
-    return SkippedRules(firewall, network=lambda: blocks.network or own, aside=asyncio.to_thread)
+    may_have_engine = config.runtime in {RuntimeKind.AUTO, RuntimeKind.DOCKER}
+    return SkippedRules(
+        firewall,
+        network=lambda: blocks.network or own,
+        aside=asyncio.to_thread,
+        task_address=(lambda: asyncio.to_thread(_own_ip, config)) if may_have_engine else None,
+    )
 
 
 def _without_proxy(folder: Path, contents: Contents, blocks: Blocks) -> Made:

@@ -10,9 +10,9 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
 from functools import partial
-from typing import Final, NamedTuple, Protocol
+from typing import Final, NamedTuple, Protocol, Self
 
-from agent.network import missed_containers
+from agent.network import missed_containers, open_task_ports
 from agent.network.addresses import OF_CONTAINERS, client_cards
 from agent.network.filter_rules import (
     COMPOSE_BRIDGE,
@@ -45,8 +45,6 @@ UNKNOWN_CLIENTS: Final = "unknown"
 """Stands for all clients that no rule names."""
 CLIENT_PORT: Final = 50_000
 """A port from which clients of all common systems may connect."""
-_OF_TASKS: Final = "--ctorigdstport 20000:65535"
-"""The manual recommends such a rule for the ports at which tasks answer other nodes."""
 _ALL_OF_IPV4: Final = "0.0.0.0"  # noqa: S104 - compared, nothing is bound
 _JAIL: Final = "f2b-"
 """Chains of fail2ban count also while they are empty."""
@@ -85,6 +83,11 @@ class _Packet(NamedTuple):
     is_slow: bool = False
     """Its client is known to stay within all rate limits."""
 
+    @property
+    def local(self) -> Self:
+        """The same packet if the machine itself answers."""
+        return self._replace(port=self.published, is_forwarded=False)
+
 
 class Filter:
     """The table `filter` in the output of `iptables-save`. *network* is the container network."""
@@ -97,7 +100,7 @@ class Filter:
         for chain, text in re.findall(r"^-A (\S+) (.*)", table, re.MULTILINE):
             if text.startswith("-s ") and text.split(" ", 2)[1] not in sources:
                 continue
-            if not chain.startswith(_JAIL) and _OF_TASKS not in text:
+            if not chain.startswith(_JAIL) and open_task_ports.MANUAL_RULE not in text:
                 name = CHECKED if CHECKED in text else chain
                 self._chains.setdefault(name, []).extend(parsed(text))
         self._chains = _followed(self._chains)
@@ -106,14 +109,14 @@ class Filter:
         found = (one for rules in self._chains.values() for r in rules for one in r.conditions)
         self._lists = {one.value: _ranges(one.value) for one in found if one.option in _PORTS}
         self._known: dict[_Packet, bool] = {}
+        self._open: dict[_Packet, bool] = {}
         self._of_port: dict[int, frozenset[str]] = {}
         self._steps = 0
 
     def is_skipped(self, card: str, address: str, listen: Listen) -> bool:
         """Whether `INPUT` lets clients reach a port that `DOCKER-USER` would stop; False if
         there are too many rules to tell."""
-        ports = self._lists_with(listen.published or 0), self._lists_with(listen.target)
-        packet = _Packet(card, address, listen.protocol, *ports, is_forwarded=True)
+        packet = self._forwarded(card, address, listen)
         if packet not in self._known:
             self._known[packet] = False
             with contextlib.suppress(_TooManyRulesError):
@@ -121,6 +124,24 @@ class Filter:
                     self._has_rates and self._stops_more(packet._replace(is_slow=True))
                 )
         return self._known[packet]
+
+    def is_open(self, card: str, address: str, listen: Listen) -> bool:
+        """Whether unknown clients pass `DOCKER-USER` to a port that is not marked as checked; False
+        if there are too many rules to tell."""
+        packet, stopped = self._forwarded(card, address, listen), set[str]()
+        if packet not in self._open:
+            self._open[packet] = False
+            with contextlib.suppress(_TooManyRulesError):
+                self._follow(FORWARDING, packet._replace(is_slow=True), stopped)
+                self._open[packet] = not (UNKNOWN_CLIENTS in stopped or self._is_checked(packet))
+        return self._open[packet]
+
+    def _forwarded(self, card: str, address: str, listen: Listen) -> _Packet:
+        ports = self._lists_with(listen.published or 0), self._lists_with(listen.target)
+        return _Packet(card, address, listen.protocol, *ports, is_forwarded=True)
+
+    def _is_checked(self, forwarded: _Packet) -> bool:
+        return any(_clients(rule, forwarded.local) is not None for rule in self._rules(CHECKED))
 
     def _lists_with(self, port: int) -> frozenset[str]:
         if port not in self._of_port:
@@ -139,13 +160,12 @@ class Filter:
             yield rule
 
     def _stops_more(self, forwarded: _Packet) -> bool:
-        local = forwarded._replace(port=forwarded.published, is_forwarded=False)
-        if any(_clients(rule, local) is not None for rule in self._rules(CHECKED)):
+        if self._is_checked(forwarded):
             return False
         meant: set[str] = set()
         stopped: set[str] = set()
         self._follow(FORWARDING, forwarded, meant)
-        if not meant or (not self._follow("INPUT", local, stopped) and self._is_closed):
+        if not meant or (not self._follow("INPUT", forwarded.local, stopped) and self._is_closed):
             return False
         return UNKNOWN_CLIENTS not in stopped and not meant <= stopped
 
@@ -258,7 +278,8 @@ async def _at_once(work: Callable[[], Filter]) -> Filter:
 
 class SkippedRules:
     """Those of one machine. *cards* returns the interfaces of clients, with their addresses, and
-    *network* the container network. *aside* runs work outside the event loop."""
+    *network* the container network. *aside* runs work outside the event loop. *task_address*
+    returns the address at which containers answer other nodes."""
 
     def __init__(
         self,
@@ -266,8 +287,10 @@ class SkippedRules:
         cards: Callable[[], Sequence[tuple[str, str]]] = client_cards,
         network: Callable[[], str] = lambda: "",
         aside: Callable[[Callable[[], Filter]], Awaitable[Filter]] = _at_once,
+        task_address: Callable[[], Awaitable[str]] | None = None,
     ) -> None:
-        self._network, self._aside = network, aside
+        self._network, self._aside, self._task_address = network, aside, task_address
+        self._are_tasks_open = False
         self._asked: list[tuple[str, str, Listen]] = []
         self._firewall, self._cards = firewall, cards
         self._table, self._filter = "", Filter()
@@ -279,14 +302,25 @@ class SkippedRules:
         known = self._table, ""
         while True:
             with contextlib.suppress(RuntimeFailure):
-                table = _filter_in(await self._firewall.saved()) if self._firewall else ""
+                saved = await self._firewall.saved() if self._firewall else ""
+                table = _filter_in(saved)
                 if (found := (table, table and self._network())) != known:
                     self._filter = await self._aside(partial(_prepared, *found, tuple(self._asked)))
                     known, self._table, self.have_changed = found, table, True
+                await self._check_task_ports(saved)
             await clock.sleep(READ_SECONDS)
 
+    async def _check_task_ports(self, saved: str) -> None:
+        if self._task_address is None:
+            return
+        card = await open_task_ports.public_card(saved, self._cards(), self._task_address)
+        are_open = card is not None and self._filter.is_open(*card, open_task_ports.SAMPLE)
+        self.have_changed |= are_open != self._are_tasks_open
+        self._are_tasks_open = are_open
+
     def troubles(self, table: Table, machine: Machine) -> Iterator[Trouble]:
-        """One for each service with such ports, and one if rules miss what containers send."""
+        """One for each service with such ports, one if rules miss what containers send, and one if
+        the ports of tasks are open to the internet."""
         self.have_changed, self._asked = False, []
         cards = self._cards() if self._table else ()
         if _ALL_OF_IPV4 not in machine.addresses:
@@ -303,6 +337,8 @@ class SkippedRules:
                 yield Trouble(service=service, message=warning(*min(skipped)))
         if self._filter.misses_containers:
             yield Trouble(service=NO_SERVICE, message=missed_containers.WARNING)
+        if self._are_tasks_open:
+            yield Trouble(service=NO_SERVICE, message=open_task_ports.WARNING)
 
     def _is_skipped(self, card: str, address: str, listen: Listen) -> bool:
         self._asked.append((card, address, listen))
@@ -311,13 +347,14 @@ class SkippedRules:
 
 def _filter_in(saved: str) -> str:
     """The table without its counters, and without the rules for what the containers of a bridge
-    send; empty if no rule of `DOCKER-USER` is left."""
+    send; empty if no rule of `DOCKER-USER` is left, and none is marked as checked."""
     table = saved.partition("*filter\n")[2].partition("\nCOMMIT")[0]
     bridges = _OF_BRIDGE.findall(saved)
     own = {subnet for subnet, name in bridges if name == "docker0" or OF_CONTAINERS.match(name)}
     sent = rf"\n-A {FORWARDING} -s (\S+) .*"
     table = re.sub(sent, lambda rule: "" if rule[1] in own else rule[0], table)
-    return re.sub(r"\[\d+:\d+\]", "", table) if f"\n-A {FORWARDING} " in table else ""
+    is_needed = f"\n-A {FORWARDING} " in table or CHECKED in table
+    return re.sub(r"\[\d+:\d+\]", "", table) if is_needed else ""
 
 
 def _published(route: Route, machine: Machine) -> Iterator[Listen]:

@@ -1,0 +1,96 @@
+"""The ports of tasks on a node with a public address."""
+
+import asyncio
+
+import pytest
+
+from agent.network.layout import Machine
+from agent.network.open_task_ports import WARNING
+from agent.network.skipped_rules import READ_SECONDS, SkippedRules
+from controlplane.dispatcher.checks import TROUBLE_CHARACTERS_MAX
+from orb.concurrency import run_until_first_ends
+from orb.errors import NotFound
+from tests.agent.network.builders import a_table
+from tests.agent.network.test_skipped_rules import OF_ORB, ONLY_OFFICE, UFW, UFW_DOCKER, USER
+from tests.agent.test_firewall_rules import Saved
+from tests.virtual_time import LoopClock, run
+
+PUBLIC, PRIVATE = "192.0.1.9", "10.0.0.9"
+OF_MANUAL = (
+    f"{USER} -m conntrack --ctorigdst {PUBLIC} --ctorigdstport 20000:65535 --ctdir ORIGINAL "
+    "-j task-ports"
+)
+MARK = "INPUT -p tcp -m tcp --dport {} -m comment --comment orb-checked"
+
+
+def saved(*rules: str, chain: str = USER) -> str:
+    lines = ("*filter", ":INPUT ACCEPT [0:0]", f":{chain} - [0:0]", *(f"-A {r}" for r in rules))
+    return "\n".join((*lines, "COMMIT"))
+
+
+def told(*texts: str, address: str = PUBLIC) -> list[tuple[bool, list[str]]]:
+    """For each state of the firewall in turn: whether the agent looks again, and its warnings."""
+    firewall, found, machine = Saved(texts[0]), [], Machine(addresses=(PUBLIC, PRIVATE))
+
+    async def own() -> str:
+        if not address:
+            raise NotFound("this machine's own address is not known", remedy="set `address`")
+        return address
+
+    rules = SkippedRules(firewall, lambda: [("eth0", PUBLIC), ("eth1", PRIVATE)], task_address=own)
+
+    async def change() -> None:
+        await asyncio.sleep(1)
+        for firewall.text in texts:
+            await asyncio.sleep(READ_SECONDS)
+            has_changed, troubles = rules.have_changed, rules.troubles(a_table(), machine)
+            found.append((has_changed, [one.message for one in troubles]))
+
+    run(run_until_first_ends(rules.run(LoopClock()), change()))
+    return found
+
+
+@pytest.mark.parametrize(
+    "rules",
+    [
+        (),
+        OF_ORB,
+        UFW,
+        (f"{USER} -i eth0 -p tcp -m tcp --dport 20000:65535 -j DROP",),
+        (f"{USER} -i eth0 -p tcp -m tcp --dport 5432 -j DROP",),
+        (f"{USER} -s 203.0.113.7/32 -j DROP",),
+        (f"{USER} -m hashlimit --hashlimit-above 50/sec -j DROP",),
+        (f"{USER} -j RETURN", OF_MANUAL),
+        (MARK.format(5433),),
+    ],
+)
+def test_rules_that_leave_them_open(rules):
+    assert told(saved(*rules)) == [(True, [WARNING])]
+
+
+@pytest.mark.parametrize(
+    "rules",
+    [
+        (OF_MANUAL, *OF_ORB),
+        (ONLY_OFFICE, *OF_ORB),
+        UFW_DOCKER,
+        (MARK.format("20000:65535"),),
+        ("INPUT -m comment --comment orb-checked",),
+    ],
+)
+def test_rules_that_end_the_warning_until_they_are_flushed(rules):
+    found = told(saved(), saved(*rules), saved(*rules), saved())
+    assert found == [(True, [WARNING]), (True, []), (False, []), (True, [WARNING])]
+
+
+@pytest.mark.parametrize("address", [PRIVATE, "2001:db8::9", ""])
+def test_a_node_whose_tasks_answer_at_another_address_is_not_named(address):
+    assert told(saved(), address=address) == [(False, [])]
+
+
+def test_a_machine_without_an_engine_is_not_named():
+    assert told(saved(chain="other")) == [(False, [])]
+
+
+def test_the_servers_keep_the_whole_warning():
+    assert len(WARNING) <= TROUBLE_CHARACTERS_MAX
