@@ -15,7 +15,7 @@ from cli.older_servers import failed_replica, paused_by
 from cli.progress import News, block, summary, troubles
 from cli.queries import AppliedRelease, Failed, LogQuery, StillGoing, Unreachable, View
 from cli.release_state import ReleaseState, outcome, with_views
-from cli.rollbacks import warn_of_spared
+from cli.rollbacks import remedy_for_failure, warn_of_spared
 from cli.scope import finish, lost_contact
 from cli.screen import Screen, note
 from cli.untried import warn_of_untried
@@ -170,10 +170,7 @@ async def report_result(
             lines += [trouble.line for trouble in said if not repeats(trouble.cause, why)]
             lines += await last_log_lines(client, known)
             lines += await _follow_rollback(client, known, screen, until)
-            raise Failed(
-                click.unstyle("\n  ".join(lines)),
-                remedy=f"see `orbctl describe {known.app}`; correct the cause and apply again",
-            )
+            raise Failed(click.unstyle("\n  ".join(lines)), remedy=remedy_for_failure(known))
 
 
 def _warn_of_traffic(known: ReleaseState) -> None:
@@ -249,8 +246,7 @@ async def check_current_state(client: "Client", known: ReleaseState) -> None:
         case "failed":
             why = _why(known) or "it did not get ready"
             what = f"release {known.number} of {known.app} failed: {why}"
-            remedy = f"see `orbctl describe {known.app}`; correct the cause and apply again"
-            raise Failed(what, remedy=remedy)
+            raise Failed(what, remedy=remedy_for_failure(known))
         case _:
             what = f"release {known.number} of {known.app} is still in progress"
             raise StillGoing(what, remedy=f"follow it with `orbctl rollout status {known.app}`")

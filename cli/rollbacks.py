@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from cli.apply_release import Seen, current_app
 from cli.formatting import listed, plain
 from cli.merging import touched
-from cli.older_servers import changed_parts, is_scaled
+from cli.older_servers import changed_parts, failed_replica, is_scaled
 from cli.queries import Failed, Query, Unreachable
 from cli.release_state import ReleaseState, is_rollback_of
 from cli.screen import note
@@ -121,6 +121,23 @@ def warn_of_spared(rollback: "ReleaseView") -> None:
             f"{listed([*rollback.upgraded])}, which may have converted the data"
             f"{how if rollback.current else ''}"
         )
+
+
+def remedy_for_failure(known: ReleaseState) -> str:
+    """What to do after the release has failed. If it is an undo, its rollback brings the bad
+    version back, and a former migration that refuses the newer schema fails every further try."""
+    usual = f"see `orbctl describe {known.app}`; correct the cause and apply again"
+    undo = known.release
+    if undo is None or undo.automatic or not undo.restores or known.rollback is None:
+        return usual
+    failed = failed_replica(undo).partition("/")[0]
+    changed = changed_parts(undo) & {view.name for view in known.services or ()}
+    if failed not in changed or len(changed) < 2:
+        return usual
+    return (
+        f"{usual}\n  → if {failed} cannot go back, as after a migration, `orbctl undo {known.app} "
+        f"SERVICE {undo.restores}` returns another service without it"
+    )
 
 
 def warn_of_lost_parts(known: ReleaseState) -> None:

@@ -367,3 +367,27 @@ def test_an_undo_whose_version_crashes_names_the_way_back(
     assert orbctl("wait").stderr.splitlines()[-1] == (
         f"  → see `orbctl describe shop`; `orbctl restart shop.web` tries again at once{more}"
     )
+
+
+@pytest.mark.parametrize(
+    ("restores", "parts", "is_named"),
+    [(1, ("migrate", "web"), True), (0, ("migrate", "web"), False), (1, ("migrate",), False)],
+)
+def test_an_undo_that_a_migration_fails_names_the_undo_of_one_service(
+    orbctl: Orbctl, cluster: FakeCluster, restores: int, parts: tuple[str, ...], *, is_named: bool
+) -> None:
+    it_is_done(cluster)
+    cluster.services = [a_service_view(), a_service_view(name="migrate")]
+    undo = a_release_view(3, status="failed", current=False, restores=restores, parts=parts)
+    cluster.releases = [
+        a_release_view(4, automatic=True, restores=2, parts=parts),
+        replace(undo, failed_replica="migrate/1"),
+    ]
+    result = orbctl("wait", "--release", "3")
+    usual = "  → see `orbctl describe shop`; correct the cause and apply again"
+    single = (
+        "  → if migrate cannot go back, as after a migration, `orbctl undo shop SERVICE 1` returns "
+        "another service without it"
+    )
+    remedies = [line for line in result.stderr.splitlines() if line.startswith("  → ")]
+    assert (result.exit_code, remedies) == (1, [usual, single] if is_named else [usual])
