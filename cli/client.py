@@ -272,9 +272,12 @@ class Client:
         )
         return applied_release(await self._change("Restart", request, pb.ApplyReply))
 
-    async def steer(self, environment: str, app: str, wish: str) -> AppliedRelease:
+    async def steer(
+        self, environment: str, app: str, wish: str, expected: int | None = None
+    ) -> AppliedRelease:
         """Pause, resume, promote or finish a rollout; *changes* names the promoted services."""
-        reply = await self._change("Steer", steer_request(environment, app, wish), pb.SteerReply)
+        request = steer_request(environment, app, wish, expected)
+        reply = await self._change("Steer", request, pb.SteerReply)
         return AppliedRelease(
             app=app,
             release=reply.release,

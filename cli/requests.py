@@ -79,11 +79,13 @@ def scale_request(
     return request
 
 
-def steer_request(environment: str, app: str, wish: str) -> pb.SteerRequest:
+def steer_request(
+    environment: str, app: str, wish: str, expected: int | None = None
+) -> pb.SteerRequest:
     """The request that steers a rollout. Raises InvalidInput."""
     check_choice(wish.lower(), ("pause", "resume", "promote", "finish"), "a way to steer")
     key = types_pb2.AppKey(environment=environment, app=app)
-    return pb.SteerRequest(app=key, wish=f"STEERING_{wish.upper()}")
+    return pb.SteerRequest(app=key, wish=f"STEERING_{wish.upper()}", expected_release=expected)
 
 
 def check_choice(word: str, choices: Collection[str], what: str) -> None:

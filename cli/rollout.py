@@ -11,7 +11,7 @@ from cli.columns import view_table
 from cli.completion import complete_name
 from cli.formatting import coloured, local_time, now, plain
 from cli.kept_services import finished_services
-from cli.naming import find_app, of_container_name, split_release
+from cli.naming import COUNT_MAX, find_app, of_container_name, split_release
 from cli.older_servers import failed_replica
 from cli.output import document_option, listing, print_document, print_views, single
 from cli.queries import KEPT_MAX, AppliedRelease, Query
@@ -21,7 +21,7 @@ from cli.scope import Scope, confirm, timeout_option, with_scope, yes_option
 from cli.screen import note
 from cli.suggestions import in_scope
 from orb.cluster import ReleaseView
-from orb.errors import InvalidInput, NotFound
+from orb.errors import Conflict, InvalidInput, NotFound
 from orb.passwords import discreet
 
 if TYPE_CHECKING:
@@ -116,9 +116,16 @@ def resume(scope: Scope, *, name: str, detach: bool, timeout: float) -> None:
 @rollout.command()
 @app_argument
 @click.option("--all", "whole", is_flag=True, help="Also skip all later steps.")
+@click.option(
+    "--expect",
+    "expected",
+    type=click.IntRange(min=1, max=COUNT_MAX),
+    metavar="RELEASE",
+    help="Only if this is the current release: a later one may have replaced it.",
+)
 @yes_option
 @with_scope
-def promote(scope: Scope, *, name: str, whole: bool, yes: bool) -> None:
+def promote(scope: Scope, *, name: str, whole: bool, expected: int | None, yes: bool) -> None:
     """Approve the current step; the next one starts at once."""
     said = name and scope.run(lambda client: _other_steps(client, scope.environment, name))
     if said and sys.stdin.isatty():
@@ -126,15 +133,19 @@ def promote(scope: Scope, *, name: str, whole: bool, yes: bool) -> None:
     elif said:  # no refusal: scripts for the released command pass no -y
         note(f"warning: {said}")
     wish = "finish" if whole else "promote"
-    _change_rollout(scope, name, wish, "is promoted", "is already promoted")
+    _change_rollout(scope, name, wish, "is promoted", "is already promoted", expected=expected)
 
 
-def _change_rollout(scope: Scope, name: str, wish: str, done: str, already: str) -> AppliedRelease:
+def _change_rollout(
+    scope: Scope, name: str, wish: str, done: str, already: str, *, expected: int | None = None
+) -> AppliedRelease:
     async def work(client: "Client") -> AppliedRelease:
         app, service = await find_app(client, scope.environment, name, changes=True)
         if service and wish == "resume":
             _note_whole_resume(await _current(client, scope.environment, app), service)
-        return await client.steer(scope.environment, app, wish)
+        if expected is not None:
+            _check_expected(await _current(client, scope.environment, app), expected)
+        return await client.steer(scope.environment, app, wish, expected)
 
     applied = scope.run(work)
     outlast_readers()
@@ -142,6 +153,15 @@ def _change_rollout(scope: Scope, name: str, wish: str, done: str, already: str)
     how = done if applied.changed else already
     click.echo(f"release {applied.release} of {applied.app} {how}{which}")
     return applied
+
+
+def _check_expected(release: ReleaseView, expected: int) -> None:
+    """Raises Conflict. The servers check that too, but a leader of 0.1 does not."""
+    if release.number != expected:
+        raise Conflict(
+            f"{release.app} is at release {release.number}, not {expected}",
+            remedy=f"see what has changed with `orbctl rollout history {release.app}`",
+        )
 
 
 def _note_whole_resume(release: ReleaseView, service: str) -> None:

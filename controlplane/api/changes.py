@@ -214,7 +214,8 @@ class Changes:
         wish = {int(each): each for each in Steering}.get(int(request.wish))
         if wish is None:
             raise InvalidInput("`wish` must be pause, resume, promote or finish")
-        command = SteerRollout(app=app_of(request.app), wish=wish)
+        expected = request.expected_release if request.HasField("expected_release") else None
+        command = SteerRollout(app=app_of(request.app), wish=wish, expected_release=expected)
         applied = await self._proposed(command, request, author)
         return pb.SteerReply(
             release=applied.number, changed=applied.changed, services=applied.details

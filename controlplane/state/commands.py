@@ -117,6 +117,7 @@ class SteerRollout:
 
     app: AppKey
     wish: Steering
+    expected_release: int | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -15,6 +15,7 @@ from controlplane.state.commands import (
     AdvanceRollout,
     Answer,
     Applied,
+    Refusal,
     Refused,
     Steering,
     SteerRollout,
@@ -37,6 +38,9 @@ def steer(state: State, stamp: Stamp, command: SteerRollout) -> Answer:
     now = releases.current(state, command.app)
     if now is None:
         return Refused(f"there is no app {command.app.app}", missing=True)
+    if command.expected_release not in {None, now.number}:
+        why = f"{command.app.app} is at release {now.number}, not {command.expected_release}"
+        return Refused(why, kind=Refusal.OUTDATED)
     match command.wish:
         case Steering.PAUSE:
             return _pause(state, stamp, now)

@@ -155,16 +155,18 @@ class RestartRequest(_message.Message):
     def __init__(self, app: _Optional[_Union[_types_pb2.AppKey, _Mapping]] = ..., services: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., client: _Optional[str] = ..., sequence: _Optional[int] = ...) -> None: ...
 
 class SteerRequest(_message.Message):
-    __slots__ = ("app", "wish", "client", "sequence")
+    __slots__ = ("app", "wish", "client", "sequence", "expected_release")
     APP_FIELD_NUMBER: _ClassVar[int]
     WISH_FIELD_NUMBER: _ClassVar[int]
     CLIENT_FIELD_NUMBER: _ClassVar[int]
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
+    EXPECTED_RELEASE_FIELD_NUMBER: _ClassVar[int]
     app: _types_pb2.AppKey
     wish: Steering
     client: str
     sequence: int
-    def __init__(self, app: _Optional[_Union[_types_pb2.AppKey, _Mapping]] = ..., wish: _Optional[_Union[Steering, str]] = ..., client: _Optional[str] = ..., sequence: _Optional[int] = ...) -> None: ...
+    expected_release: int
+    def __init__(self, app: _Optional[_Union[_types_pb2.AppKey, _Mapping]] = ..., wish: _Optional[_Union[Steering, str]] = ..., client: _Optional[str] = ..., sequence: _Optional[int] = ..., expected_release: _Optional[int] = ...) -> None: ...
 
 class SteerReply(_message.Message):
     __slots__ = ("release", "changed", "services")

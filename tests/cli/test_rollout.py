@@ -184,6 +184,18 @@ def test_a_rollout_is_steered(orbctl: Orbctl, cluster: FakeCluster) -> None:
     assert wishes == [pb.STEERING_PAUSE, pb.STEERING_RESUME, pb.STEERING_PROMOTE]
 
 
+def test_only_the_expected_release_is_promoted(orbctl: Orbctl, cluster: FakeCluster) -> None:
+    cluster.releases = [a_release_view(number=2)]
+    refused = orbctl("rollout", "promote", "shop", "--expect", "1")
+    assert refused.exit_code == 1
+    assert refused.stderr == (
+        "error: shop is at release 2, not 1\n"
+        "  → see what has changed with `orbctl rollout history shop`\n"
+    )
+    assert orbctl("rollout", "promote", "shop", "--expect", "2").exit_code == 0
+    assert [one.expected_release for one in cluster.asked("Steer")] == [2]
+
+
 WEB_STEP = RolloutView(
     environment="default", app="shop", service="web", release=2, status="rolling", phase="",
     desired=2, updated=1, old=2, step=1,

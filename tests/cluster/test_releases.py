@@ -11,6 +11,7 @@ from cli.channels import PATIENCE_S
 from cli.client import Client
 from cli.queries import Query
 from orb.cluster import ReleaseView, RolloutView
+from orb.errors import Conflict
 from orb.ids import Millis
 from orb.spec import AppSpec, UpdateConfig
 from orb.traffic import RolloutSpec
@@ -143,5 +144,26 @@ async def test_all_servers_are_restarted_in_the_middle_of_the_steps_and_who_watc
 
                 await patiently(nothing_is_old)
                 await cluster.digests_agree()
+            finally:
+                await swept(client)
+
+
+async def test_a_pipeline_promotes_only_the_release_that_it_has_tested(tmp_path: Path) -> None:
+    steps = RolloutSpec(steps=(25, 100), approve=True, bake_ms=Millis(0))
+    with a_cluster(tmp_path, ("s1",)) as cluster:
+        async with cluster.client() as client:
+            await begun(cluster, client, app(1_001, steps))
+            try:
+                await client.apply("default", app(1_002, steps))
+                await client.apply("default", app(1_003, steps))
+                with pytest.raises(Conflict, match="sleeper is at release 3, not 2"):
+                    await client.steer("default", "sleeper", "finish", expected=2)
+
+                async def is_promoted() -> bool:
+                    words = ("rollout", "promote", "sleeper", "--all", "--expect", "3")
+                    return (await cluster.orbctl(*words))[0] == 0
+
+                await patiently(is_promoted, 120, 0.5)
+                await ended(client, 3, "done")
             finally:
                 await swept(client)

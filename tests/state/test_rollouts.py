@@ -488,6 +488,14 @@ def test_a_promotion_approves_one_step_or_all() -> None:
     assert state.services[WEB].rollout.approved == 3
 
 
+def test_a_promotion_of_a_replaced_release_is_refused() -> None:
+    state = in_steps()
+    do(state, advance(0, reached=True))
+    promote = SteerRollout(app=SHOP, wish=Steering.PROMOTE, expected_release=1)
+    assert do(state, promote) == Refused("shop is at release 2, not 1", kind=Refusal.OUTDATED)
+    assert do(state, replace(promote, expected_release=2)) == Applied(number=2, details=("web",))
+
+
 def test_the_first_release_and_what_is_brought_back_have_no_steps() -> None:
     state = in_steps()
     assert shares.is_in_steps(state.services[WEB])
