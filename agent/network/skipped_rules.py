@@ -279,7 +279,7 @@ async def _at_once(work: Callable[[], Filter]) -> Filter:
 class SkippedRules:
     """Those of one machine. *cards* returns the interfaces of clients, with their addresses, and
     *network* the container network. *aside* runs work outside the event loop. *task_address*
-    returns the address at which containers answer other nodes."""
+    returns the address at which containers answer other nodes, *first_port* the lowest port."""
 
     def __init__(
         self,
@@ -288,9 +288,10 @@ class SkippedRules:
         network: Callable[[], str] = lambda: "",
         aside: Callable[[Callable[[], Filter]], Awaitable[Filter]] = _at_once,
         task_address: Callable[[], Awaitable[str]] | None = None,
+        first_port: Callable[[], int] = open_task_ports.first_port,
     ) -> None:
         self._network, self._aside, self._task_address = network, aside, task_address
-        self._are_tasks_open = False
+        self._first_port, self._of_tasks = first_port, ""
         self._asked: list[tuple[str, str, Listen]] = []
         self._firewall, self._cards = firewall, cards
         self._table, self._filter = "", Filter()
@@ -314,9 +315,12 @@ class SkippedRules:
         if self._task_address is None:
             return
         card = await open_task_ports.public_card(saved, self._cards(), self._task_address)
-        are_open = card is not None and self._filter.is_open(*card, open_task_ports.SAMPLE)
-        self.have_changed |= are_open != self._are_tasks_open
-        self._are_tasks_open = are_open
+        message = ""
+        if card is not None:
+            is_open = partial(self._filter.is_open, *card)
+            message = open_task_ports.warning(saved, card[1], self._first_port(), is_open)
+        self.have_changed |= message != self._of_tasks
+        self._of_tasks = message
 
     def troubles(self, table: Table, machine: Machine) -> Iterator[Trouble]:
         """One for each service with such ports, one if rules miss what containers send, and one if
@@ -337,8 +341,8 @@ class SkippedRules:
                 yield Trouble(service=service, message=warning(*min(skipped)))
         if self._filter.misses_containers:
             yield Trouble(service=NO_SERVICE, message=missed_containers.WARNING)
-        if self._are_tasks_open:
-            yield Trouble(service=NO_SERVICE, message=open_task_ports.WARNING)
+        if self._of_tasks:
+            yield Trouble(service=NO_SERVICE, message=self._of_tasks)
 
     def _is_skipped(self, card: str, address: str, listen: Listen) -> bool:
         self._asked.append((card, address, listen))

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from agent.network.layout import Machine
-from agent.network.open_task_ports import WARNING
+from agent.network.open_task_ports import WARNING, first_port
 from agent.network.skipped_rules import READ_SECONDS, SkippedRules
 from controlplane.dispatcher.checks import TROUBLE_CHARACTERS_MAX
 from orb.concurrency import run_until_first_ends
@@ -28,7 +28,7 @@ def saved(*rules: str, chain: str = USER) -> str:
     return "\n".join((*lines, "COMMIT"))
 
 
-def told(*texts: str, address: str = PUBLIC) -> list[tuple[bool, list[str]]]:
+def told(*texts: str, address: str = PUBLIC, first: int = 32_768) -> list[tuple[bool, list[str]]]:
     """For each state of the firewall in turn: whether the agent looks again, and its warnings."""
     firewall, found, machine = Saved(texts[0]), [], Machine(addresses=(PUBLIC, PRIVATE))
 
@@ -37,7 +37,8 @@ def told(*texts: str, address: str = PUBLIC) -> list[tuple[bool, list[str]]]:
             raise NotFound("this machine's own address is not known", remedy="set `address`")
         return address
 
-    rules = SkippedRules(firewall, lambda: [("eth0", PUBLIC), ("eth1", PRIVATE)], task_address=own)
+    cards = [("eth0", PUBLIC), ("eth1", PRIVATE)]
+    rules = SkippedRules(firewall, lambda: cards, task_address=own, first_port=lambda: first)
 
     async def change() -> None:
         await asyncio.sleep(1)
@@ -62,6 +63,8 @@ def told(*texts: str, address: str = PUBLIC) -> list[tuple[bool, list[str]]]:
         (f"{USER} -m hashlimit --hashlimit-above 50/sec -j DROP",),
         (f"{USER} -j RETURN", OF_MANUAL),
         (MARK.format(5433),),
+        (OF_MANUAL.replace(PUBLIC, "10.0.0.21"),),
+        (OF_MANUAL.replace("--ctorigdst ", "! --ctorigdst "),),
     ],
 )
 def test_rules_that_leave_them_open(rules):
@@ -72,6 +75,8 @@ def test_rules_that_leave_them_open(rules):
     "rules",
     [
         (OF_MANUAL, *OF_ORB),
+        (OF_MANUAL.replace(PUBLIC, "192.0.1.0/24"),),
+        (OF_MANUAL.replace(f"--ctorigdst {PUBLIC} ", ""),),
         (ONLY_OFFICE, *OF_ORB),
         UFW_DOCKER,
         (MARK.format("20000:65535"),),
@@ -90,6 +95,23 @@ def test_a_node_whose_tasks_answer_at_another_address_is_not_named(address):
 
 def test_a_machine_without_an_engine_is_not_named():
     assert told(saved(chain="other")) == [(False, [])]
+
+
+def test_ports_below_those_of_the_manual_need_other_rules():
+    low = (
+        "its address is public, and the sysctl `net.ipv4.ip_local_port_range` gives its containers "
+        "ports from 10240 on: see docs/install.md#4-firewalls; if another firewall closes these, "
+        "run `iptables -I INPUT -p tcp --dport 10240:65535 -m comment --comment orb-checked`"
+    )
+    rules = (OF_MANUAL, MARK.format("20000:65535"), MARK.format("10240:65535"), ONLY_OFFICE)
+    found = told(*map(saved, rules), first=10_240)
+    assert [messages for _, messages in found] == [[low], [low], [], []]
+    assert len(low) <= TROUBLE_CHARACTERS_MAX
+
+
+def test_the_first_port_is_that_of_the_kernel(tmp_path):
+    (tmp_path / "range").write_text("1024\t65535\n")
+    assert [first_port(tmp_path / name) for name in ("range", "missing")] == [1024, 20_000]
 
 
 def test_the_servers_keep_the_whole_warning():
