@@ -72,7 +72,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: The proxy of the node {{ $labels.node }} has a problem
-          description: Ports or host names of services may not answer there. `orbctl status` names the cause.
+          description: Ports or host names of services may not answer there, or its firewall may leave ports open. `orbctl status` names the cause.
 
       - alert: OrbNodeProblem
         expr: max by (cluster, node) (orb_node_problem) > 0 and max by (cluster, node) (orb_node_up) == 1

@@ -157,7 +157,7 @@ tests:
           - exp_labels: { severity: warning, node: n1 }
             exp_annotations:
               summary: The proxy of the node n1 has a problem
-              description: Ports or host names of services may not answer there. `orbctl status` names the cause.
+              description: Ports or host names of services may not answer there, or its firewall may leave ports open. `orbctl status` names the cause.
 
   # All replicas count as ready in these cases. n2 is down altogether, which has its own alert.
   - interval: 1m
