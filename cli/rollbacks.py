@@ -134,10 +134,21 @@ def remedy_for_failure(known: ReleaseState) -> str:
     changed = changed_parts(undo) & {view.name for view in known.services or ()}
     if failed not in changed or len(changed) < 2:
         return usual
+    # An undo of several services returns each to its own previous version, and names only the
+    # newest of these releases. That one still has the bad version of the others.
+    is_common = changed - {failed} <= _changed_since(undo, known.releases or ())
+    release = f" {undo.restores}" if is_common else ""
     return (
         f"{usual}\n  → if {failed} cannot go back, as after a migration, `orbctl undo {known.app} "
-        f"SERVICE {undo.restores}` returns another service without it"
+        f"SERVICE{release}` returns another service without it"
     )
+
+
+def _changed_since(undo: "ReleaseView", releases: "Sequence[ReleaseView]") -> set[str]:
+    """The parts with lasting changes between the release that *undo* restores and itself."""
+    between = (view for view in releases if undo.restores < view.number < undo.number)
+    lasting = (v for v in between if not (v.automatic or v.status == "failed" or is_scaled(v)))
+    return {part for view in lasting for part in changed_parts(view)}
 
 
 def warn_of_lost_parts(known: ReleaseState) -> None:

@@ -382,6 +382,7 @@ def test_an_undo_that_a_migration_fails_names_the_undo_of_one_service(
     cluster.releases = [
         a_release_view(4, automatic=True, restores=2, parts=parts),
         replace(undo, failed_replica="migrate/1"),
+        a_release_view(2, current=False, parts=parts),
     ]
     result = orbctl("wait", "--release", "3")
     usual = "  → see `orbctl describe shop`; correct the cause and apply again"
@@ -391,3 +392,22 @@ def test_an_undo_that_a_migration_fails_names_the_undo_of_one_service(
     )
     remedies = [line for line in result.stderr.splitlines() if line.startswith("  → ")]
     assert (result.exit_code, remedies) == (1, [usual, single] if is_named else [usual])
+
+
+def test_a_failed_undo_of_several_services_names_no_release_that_has_the_bad_version(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    it_is_done(cluster)
+    cluster.services = [a_service_view(), a_service_view(name="migrate")]
+    both = ("migrate", "web")
+    undo = a_release_view(4, status="failed", current=False, restores=2, parts=both)
+    cluster.releases = [
+        a_release_view(5, automatic=True, restores=3, parts=both),
+        replace(undo, failed_replica="migrate/1"),
+        a_release_view(3, current=False, parts=("migrate",)),
+        a_release_view(2, current=False, parts=("web",)),
+    ]
+    assert orbctl("wait", "--release", "4").stderr.splitlines()[-1] == (
+        "  → if migrate cannot go back, as after a migration, `orbctl undo shop SERVICE` returns "
+        "another service without it"
+    )
