@@ -59,7 +59,7 @@ bookshop: ## Build the images of examples/bookshop (needs a Docker Engine)
 week: bookshop $(VENV)/.tools ## Run the book shop through a week of releases and failures under load (10 minutes); DAYS=Friday: a part
 	@$(BIN)/python -m tests.week $(DAYS)
 
-databases: $(VENV)/.tools ## Run four clusters of databases on three machines of name spaces, and lose one (root; 25 minutes)
+databases: $(VENV)/.tools ## Run four clusters of databases on three machines of name spaces, and lose one (root; an hour)
 	@folder=$$(mktemp -d) && trap 'rm -rf "$$folder"' EXIT && \
 	  sh deploy/clusters-images.sh "$$folder/clusters.tar" && \
 	  ORB_MACHINES="$$folder" ORB_CLUSTERS_IMAGES="$$folder/clusters.tar" \

@@ -2,6 +2,7 @@
 starts first. Plain containers run the members, so that each test chooses their order. `make
 databases` runs this."""
 
+import itertools
 import secrets
 import subprocess
 import time
@@ -22,6 +23,8 @@ pytestmark = [pytest.mark.docker, pytest.mark.soak, pytest.mark.timeout(900, fun
 SECONDS = 180.0
 """Only a test that fails waits so long."""
 REFUSAL = "Not starting: "
+SUBNETS = (f"172.29.{n}" for n in itertools.count(72))
+"""One for each test: the engine sometimes cannot remove a network after many containers at once."""
 
 
 def docker(*words: str) -> "subprocess.CompletedProcess[str]":
@@ -36,11 +39,14 @@ class Members:
 
     example: dict[str, Any]
     prefix: str
+    subnet: str
     folder: Path
 
     def start(self, *names: str) -> None:
         """The name of a stopped member has an address too, as in Orb when its node is down."""
-        address = {name: f"172.29.71.{n}" for n, name in enumerate(self.example["services"], 10)}
+        address = {
+            name: f"{self.subnet}.{n}" for n, name in enumerate(self.example["services"], 10)
+        }
         hosts = [
             f"--add-host={at}{name}:{address[name]}" for name in address for at in ("", "tasks.")
         ]
@@ -97,8 +103,9 @@ class Members:
 @contextmanager
 def members(example: str, folder: Path) -> Iterator[Members]:
     text = (ROOT / f"examples/clusters/{example}.yaml").read_text()
-    found = Members(yaml.safe_load(text), f"t{secrets.token_hex(4)}", folder)
-    assert docker("network", "create", "--subnet=172.29.71.0/24", found.prefix).returncode == 0
+    found = Members(yaml.safe_load(text), f"t{secrets.token_hex(4)}", next(SUBNETS), folder)
+    made = docker("network", "create", f"--subnet={found.subnet}.0/24", found.prefix)
+    assert made.returncode == 0, made.stderr
     try:
         yield found
     finally:
@@ -167,6 +174,15 @@ def test_postgres_keeps_each_copy_that_it_gives_up(postgres: Members) -> None:
     db.run("db1", "start-postgres", "rejoin")
     db.says("2", "db1", "sh", "-c", "ls -d $PGDATA/../before-*/base | wc -l")
     db.says("1 2", "db1", *ROWS)
+
+
+def test_standbys_of_postgres_follow_with_a_changed_password(postgres: Members) -> None:
+    db = postgres
+    db.start("db2")
+    db.says("", "db2", *PSQL, "ALTER USER postgres PASSWORD 'new'; INSERT INTO orders VALUES (3)")
+    db.example["services"]["db3"]["environment"] |= {"POSTGRES_PASSWORD": "new"}
+    db.start("db3")
+    db.says("1 2 3", "db3", *ROWS)
 
 
 SQL = ("mariadb", "-u", "root", "-Ne")
@@ -249,6 +265,16 @@ def test_the_last_member_of_galera_founds_no_second_cluster(galera: Members) -> 
     db.says("wsrep_cluster_size 2", "db2", *SIZE)
 
 
+def test_galera_runs_on_if_it_has_no_room_to_rejoin(tmp_path: Path) -> None:
+    with members("galera", tmp_path) as db:
+        small = ("--opt=type=tmpfs", "--opt=device=tmpfs", "--opt=o=size=400m")
+        docker("volume", "create", *small, f"{db.prefix}db1")
+        db.start("db1")
+        db.says("wsrep_cluster_size 1", "db1", *SIZE)
+        assert db.run("db1", "start-mariadb", "rejoin") is None
+        assert db.run("db1", *SIZE) == "wsrep_cluster_size 1"
+
+
 def test_redis_chooses_another_master_if_the_first_returns_empty(tmp_path: Path) -> None:
     servers, sentinels = ("redis1", "redis2", "redis3"), ("sentinel1", "sentinel2", "sentinel3")
     with members("redis", tmp_path) as db:
@@ -265,3 +291,52 @@ def test_redis_chooses_another_master_if_the_first_returns_empty(tmp_path: Path)
         db.start(*servers, *sentinels)
         for name in servers:
             db.says("1", name, "redis-cli", "get", "order")
+
+
+@pytest.mark.parametrize("empty", ["redis1", "redis3"])
+def test_the_sentinels_cannot_choose_an_empty_redis(tmp_path: Path, empty: str) -> None:
+    priority = ("redis-cli", "config", "get", "replica-priority")
+    servers = ("redis1", "redis2", "redis3")
+    with members("redis", tmp_path) as db:
+        db.start(*servers)
+        db.says("OK", "redis1", "redis-cli", "set", "order", "1")
+        db.says("1", "redis2", "redis-cli", "get", "order")
+        db.says("replica-priority 100", "redis2", *priority)
+        db.kill(*servers)
+        db.lose_volume(empty)
+        db.start("redis2", empty)
+        db.says("replica-priority 100", "redis2", *priority)
+        db.says("replica-priority 0", empty, *priority)
+        db.kill(empty)
+        db.start(empty)
+        db.says("replica-priority 0", empty, *priority)
+        db.says("OK", "redis2", "redis-cli", "replicaof", "no", "one")
+        db.says("OK", empty, "redis-cli", "replicaof", "redis2", "6379")
+        db.says("replica-priority 100", empty, *priority)
+
+
+def test_rabbitmq_gets_its_messages_back_after_an_empty_founder(tmp_path: Path) -> None:
+    port = ("bash", "-c", "</dev/tcp/127.0.0.1/5672")
+    with members("rabbitmq", tmp_path) as db:
+        db.start("mq1")
+        db.says("", "mq1", *port)
+        db.start("mq2", "mq3")
+        for name in ("mq2", "mq3"):
+            db.says("", name, *port)
+        db.says("", "mq1", "mail", "mq1", "put", "first")
+        db.stop("mq3", "mq2", "mq1")
+        db.lose_volume("mq1")
+        db.start("mq1")
+        db.says("", "mq1", *port)
+        db.start("mq2")
+        db.until("mq2", lambda: "BOOT FAILED" in db.log("mq2"))
+        db.run("mq1", "start-rabbitmq", "rejoin")
+        db.until("mq1", lambda: "Waiting for a cluster to join" in db.log("mq1"))
+        db.says("ok", "mq2", "start-rabbitmq", "found")
+        db.says("", "mq2", *port)
+        db.says("", "mq1", *port)
+        db.start("mq3")
+        db.says("first", "mq3", "mail", "mq3", "list")
+        db.stop("mq2")  # now the queue has a majority only if mq1 has a copy of it again
+        db.says("", "mq1", "mail", "mq1", "put", "second")
+        db.says("first second", "mq1", "mail", "mq1", "list")
