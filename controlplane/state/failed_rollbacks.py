@@ -1,15 +1,20 @@
-"""A version that was done and then rolled back serves again if the former one cannot start."""
+"""Which other version serves while a rollback waits, or if the former one cannot start."""
 
+from collections.abc import Collection
 from typing import Final
 
 from controlplane.state import diffs
 from controlplane.state.tables import Release, Service, State
+from orb.colocation import joined_by
 from orb.ids import Millis
 from orb.lifecycle import ReleaseStatus
 from orb.spec import ServiceSpec
+from orb.work import written_paths
 
 STARTED_MS: Final = Millis(60_000)
 """A task that ended sooner after it became ready may have failed at its start."""
+AVOIDS_BAD_RULES: Final = 3
+"""Since these rules, a sidecar that waits to go back gets no more tasks of its bad revision."""
 
 
 def spec_before_rollback(state: State, service: Service) -> ServiceSpec | None:
@@ -37,3 +42,30 @@ def has_started(state: State, service: Service) -> bool:
         for task in tasks
         if task.revision == service.revision and task.served_since is not None
     )
+
+
+def instead_of_bad(state: State, service: Service, good: Collection[int]) -> int | None:
+    """The revision for new tasks of a sidecar that waits to return to its *good* ones, if the open
+    one is bad; else None. It waits until all replicas of its service have gone back, and each of
+    them would get the bad one. A sidecar with data keeps that: its data may suit no other."""
+    if state.rules < AVOIDS_BAD_RULES or service.opened in {0, *good} or service.is_stateful:
+        return None
+    if not joined_by(service.spec.task.container):
+        return None
+    tasks = (task for one in state.replicas_in(service.key) for task in state.tasks_in(one.key))
+    served = {t.revision for t in tasks if t.served_since and t.created_at >= service.created_at}
+    if service.opened in served and not _has_failed_a_release(state, service):
+        return None
+    older = {*good} - {service.revision} or served
+    found = max((one for one in older if one < service.opened), default=None)
+    if found is None:
+        return None
+    specs = (state.specs[service.key, one] for one in (found, service.opened))
+    return None if any(spec.named_volumes or written_paths(spec) for spec in specs) else found
+
+
+def _has_failed_a_release(state: State, service: Service) -> bool:
+    """Whether one of its replicas has, since the open revision came."""
+    releases = state.releases[service.key.owner]
+    failed = (one.failed_replica or "" for n, one in releases.items() if n >= service.opened)
+    return any(name.partition("/")[0] == service.key.service for name in failed)

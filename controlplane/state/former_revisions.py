@@ -10,7 +10,7 @@ from typing import Final
 
 from controlplane.state import diffs, externals
 from controlplane.state.choices import is_as_declared
-from controlplane.state.failed_rollbacks import has_started, spec_before_rollback
+from controlplane.state.failed_rollbacks import has_started, instead_of_bad, spec_before_rollback
 from controlplane.state.new_roles import still_sharing
 from controlplane.state.records import Rollout
 from controlplane.state.shares import is_in_steps, withdrawn_with
@@ -124,8 +124,10 @@ def retained_revision(state: State, service: Service) -> int | None:
     if state.rules < PROVEN_FIRST_RULES or status is not ReleaseStatus.ROLLING:
         return None
     good = _like_last_done(state, service)
-    if service.revision in good or _was_off(state, service):
+    if _was_off(state, service):
         return None
+    if service.revision in good:
+        return instead_of_bad(state, service, tuple(good))
     return max(good or _once_ready(state, service), default=None)
 
 
