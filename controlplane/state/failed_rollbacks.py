@@ -1,6 +1,6 @@
 """Which other version serves while a rollback waits, or if the former one cannot start."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from typing import Final
 
 from controlplane.state import diffs
@@ -52,16 +52,20 @@ def instead_of_bad(state: State, service: Service, good: Collection[int]) -> int
         return None
     if not joined_by(service.spec.task.container):
         return None
-    tasks = (task for one in state.replicas_in(service.key) for task in state.tasks_in(one.key))
-    served = {t.revision for t in tasks if t.served_since and t.created_at >= service.created_at}
-    if service.opened in served and not _has_failed_a_release(state, service):
+    if not _has_failed_a_release(state, service) and service.opened in _served(state, service):
         return None
-    older = {*good} - {service.revision} or served
+    older = {*good} - {service.revision} or _served(state, service)
     found = max((one for one in older if one < service.opened), default=None)
     if found is None:
         return None
     specs = (state.specs[service.key, one] for one in (found, service.opened))
     return None if any(spec.named_volumes or written_paths(spec) for spec in specs) else found
+
+
+def _served(state: State, service: Service) -> Iterator[int]:
+    """The revision of each task that has served. Lazy, because a pass asks for many replicas."""
+    tasks = (task for one in state.replicas_in(service.key) for task in state.tasks_in(one.key))
+    return (t.revision for t in tasks if t.served_since and t.created_at >= service.created_at)
 
 
 def _has_failed_a_release(state: State, service: Service) -> bool:
