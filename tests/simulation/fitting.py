@@ -78,8 +78,9 @@ def _gets_data_on_unfit_node(state: State, service: Service, task: Task) -> bool
 
 def _has_no_node_with_its_sharers(state: State, key: ReplicaKey) -> bool:
     """Whether no node takes the successor together with the sharers that are due with it: one of
-    them waits, and its service or that of the successor allows fewer on a node; or one gets a copy
-    of the volume at its home, while an updated one has another copy on a second node."""
+    them waits or has waited in vain, and its service or that of the successor allows fewer on a
+    node; or one gets a copy of the volume at its home, while an updated one has another copy on a
+    second node."""
     sharers = [one for one in colocation.sharing(state, key) if one in state.replicas]
     tasks = [task for one in sharers for task in state.tasks_in(one) if task.wanted]
     volumes = {*state.services[key.owner].spec.task.local_volumes}
@@ -92,6 +93,9 @@ def _has_no_node_with_its_sharers(state: State, key: ReplicaKey) -> bool:
         most = state.services[owner].spec.task.placement.max_replicas_per_node
         return 0 < most < sum(one.owner == owner for one in (key, *sharers))
 
+    for one in (key, *sharers):
+        if _has_waited_in_vain(state, one) and any(are_too_many(k.owner) for k in (one, key)):
+            return True
     new = (one for one in tasks if one.revision == state.services[one.replica.owner].revision)
     used = {one.node for one in new if one.node and has_it(one)}
     for task in tasks:
@@ -102,6 +106,12 @@ def _has_no_node_with_its_sharers(state: State, key: ReplicaKey) -> bool:
         if is_due and home and used and home not in used and any(map(has_it, state.tasks_at(home))):
             return True
     return False
+
+
+def _has_waited_in_vain(state: State, key: ReplicaKey) -> bool:
+    """Whether its only tasks of the newest revision were given up without a node."""
+    new = [one for one in state.tasks_in(key) if one.revision == state.services[key.owner].revision]
+    return bool(new) and not any(one.wanted or one.node for one in new)
 
 
 def _has_no_room_with_its_sharers(state: State, key: ReplicaKey) -> bool:
