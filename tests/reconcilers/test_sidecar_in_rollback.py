@@ -5,10 +5,12 @@ from dataclasses import replace
 import pytest
 
 from controlplane.state.commands import UndoRelease
+from controlplane.state.failed_rollbacks import AVOIDS_BAD_RULES
+from controlplane.state.former_revisions import retained_revision
 from controlplane.state.tables import Task
-from orb.ids import AppKey
+from orb.ids import AppKey, ServiceKey
 from orb.lifecycle import ReleaseStatus, TaskState
-from orb.spec import Condition, Dependency, ServiceSpec, UpdateConfig, UpdateOrder
+from orb.spec import Condition, Dependency, Mount, MountKind, ServiceSpec, UpdateConfig, UpdateOrder
 from orb.work import Report
 from tests.factories import a_service_spec, joining
 from tests.reconcilers.settling import failed
@@ -65,3 +67,24 @@ def test_a_rollback_past_an_unfinished_release_keeps_working_sidecars(
         assert {"side:1", "side:2"} & set(shop.sidecars())
     assert shop.release()[:2] == (4, ReleaseStatus.DONE)
     assert shop.sidecars() == ["side:1"] * 3
+
+
+def test_only_upgraded_servers_choose_the_earlier_sidecar_and_only_without_data() -> None:
+    shop, order = Shop(), UpdateOrder.STOP_FIRST
+    shop.behaviour = shop.start
+    for web, side, seconds in (("1", "side:1", 90), ("2", "side:2", 60), ("2", "hangs", 10)):
+        shop.apply_app(*services(f"web:{web}", side, order))
+        shop.run(seconds, 2_000)
+    shop.do(UndoRelease(app=AppKey("default", "shop"), to=1))
+    state, key = shop.state, ServiceKey("default", "shop", "side")
+
+    def chosen() -> int | None:
+        return retained_revision(state, state.services[key])
+
+    assert chosen() == 1
+    state.rules, newest = AVOIDS_BAD_RULES - 1, state.rules
+    assert chosen() is None
+    state.rules, spec = newest, state.specs[key, 3]
+    folder = Mount(kind=MountKind.BIND, source="/srv/side", target="/data")
+    state.specs[key, 3] = replace(spec, container=replace(spec.container, mounts=(folder,)))
+    assert chosen() is None
