@@ -318,7 +318,7 @@ class SkippedRules:
         message = ""
         if card is not None:
             is_open = partial(self._filter.is_open, *card)
-            message = open_task_ports.warning(saved, card[1], self._first_port(), is_open)
+            message = open_task_ports.warning(saved, card, self._first_port(), is_open)
         self.have_changed |= message != self._of_tasks
         self._of_tasks = message
 

@@ -25,7 +25,7 @@ MARK = "INPUT -p tcp -m tcp --dport {} -m comment --comment orb-checked"
 
 def saved(*rules: str, chain: str = USER) -> str:
     lines = ("*filter", ":INPUT ACCEPT [0:0]", f":{chain} - [0:0]", *(f"-A {r}" for r in rules))
-    return "\n".join((*lines, "COMMIT"))
+    return "\n".join((*lines, "-A task-ports -j DROP", "COMMIT"))
 
 
 def told(*texts: str, address: str = PUBLIC, first: int = 32_768) -> list[tuple[bool, list[str]]]:
@@ -57,10 +57,20 @@ def told(*texts: str, address: str = PUBLIC, first: int = 32_768) -> list[tuple[
         (),
         OF_ORB,
         UFW,
+        UFW_DOCKER,  # it opens port 80 of every container
         (f"{USER} -i eth0 -p tcp -m tcp --dport 20000:65535 -j DROP",),
         (f"{USER} -i eth0 -p tcp -m tcp --dport 5432 -j DROP",),
         (f"{USER} -s 203.0.113.7/32 -j DROP",),
         (f"{USER} -m hashlimit --hashlimit-above 50/sec -j DROP",),
+        (f"{USER} -m limit --limit 50/sec -j RETURN", f"{USER} -j DROP"),
+        (OF_MANUAL.removesuffix(" -j task-ports"),),
+        (OF_MANUAL.replace("task-ports", "LOG"),),
+        (OF_MANUAL.replace("task-ports", "chain-without-drop"),),
+        (OF_MANUAL.replace(" -m ", " -s 198.51.100.7/32 -m "),),
+        (OF_MANUAL.replace(" -m ", " -p udp -m "),),
+        (OF_MANUAL.replace(" -m ", " -i eth1 -m "),),
+        (f"{USER} -i eth0 -p tcp -m tcp --dport 6379 -j DROP",),
+        (f"{USER} -m conntrack --ctorigdstport 32768:60999 -j DROP",),
         (f"{USER} -j RETURN", OF_MANUAL),
         (MARK.format(5433),),
         (OF_MANUAL.replace(PUBLIC, "10.0.0.21"),),
@@ -75,10 +85,11 @@ def test_rules_that_leave_them_open(rules):
     "rules",
     [
         (OF_MANUAL, *OF_ORB),
+        (OF_MANUAL.replace(" -m ", " ! -s 10.0.0.0/24 -i eth0 -m ").replace("task-ports", "DROP"),),
         (OF_MANUAL.replace(PUBLIC, "192.0.1.0/24"),),
         (OF_MANUAL.replace(f"--ctorigdst {PUBLIC} ", ""),),
         (ONLY_OFFICE, *OF_ORB),
-        UFW_DOCKER,
+        UFW_DOCKER[:-1],
         (MARK.format("20000:65535"),),
         ("INPUT -m comment --comment orb-checked",),
     ],
