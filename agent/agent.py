@@ -23,6 +23,7 @@ from agent.restarts import restart_on_failure
 from agent.runtime.base import Facts, Runtime, RuntimeFailure
 from agent.runtime.blocks import Blocks
 from agent.runtime.former_volumes import FormerVolumes
+from agent.runtime.task_ports import TaskPorts
 from agent.session import Session
 from agent.session_parts import SessionParts
 from agent.store import Store
@@ -80,6 +81,7 @@ class AgentParts:
     former_volumes: FormerVolumes = field(default_factory=FormerVolumes)
     blocks: Blocks = field(default_factory=Blocks)
     meshing: Meshing = field(default_factory=NoMeshing)
+    task_ports: TaskPorts = field(default_factory=TaskPorts)
     gauge: Gauge = field(default_factory=NoGauge)
     contents: Contents | None = None
     """Fetches the certificates of the network; None: it needs none."""
@@ -131,6 +133,7 @@ class Agent:
                 former_volumes=parts.former_volumes,
                 blocks=parts.blocks,
                 meshing=parts.meshing,
+                task_ports=parts.task_ports,
                 metrics=self._metrics,
                 knows_containers=self._worker.recovered.is_set,
             )
@@ -157,6 +160,7 @@ class Agent:
             def start(name: str, part: Callable[[], Awaitable[None]]) -> None:
                 group.create_task(restart_on_failure(name, part, parts.clock), name=name)
 
+            start("ports of tasks", partial(parts.task_ports.run, parts.clock))
             await network.find()
             parts.meshing.recall()  # the proxy must know which nodes it reaches directly
             group.create_task(network.run(), name="network")

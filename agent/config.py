@@ -135,6 +135,16 @@ class AgentConfig:
         "whose X-Forwarded-For, X-Forwarded-Proto and X-Forwarded-Host are trusted",
         default=(),
     )
+    close_task_ports: bool = option(
+        SWITCH,
+        "let only nodes and `task-clients` reach the ports at which containers answer other nodes",
+        default=False,
+    )
+    task_clients: tuple[str, ...] = option(
+        words_of("NETWORK,…", _network),
+        "with `close-task-ports`, further addresses or networks that reach these ports",
+        default=(),
+    )
     container_ranges: tuple[str, ...] = option(
         words_of("NETWORK,…", container_range),
         "the address ranges for networks of apps on this machine, in order of preference; "
@@ -183,6 +193,11 @@ def read_config(arguments: Sequence[str], environ: Mapping[str, str]) -> AgentCo
     config = load(AgentConfig, program="agent", about=ABOUT, arguments=arguments, environ=environ)
     if not config.servers:
         raise InvalidInput("`servers` is empty", remedy="name at least one server: host:7400")
+    if config.task_clients and not config.close_task_ports:
+        raise InvalidInput(
+            "`task-clients` has no effect, because the ports of tasks are open to all clients",
+            remedy="also set `close-task-ports = true`",
+        )
     may_use_engine = config.runtime in {RuntimeKind.AUTO, RuntimeKind.DOCKER}
     if may_use_engine and not re.match(r"unix:/|\w+://[^/]", config.docker_host):
         raise InvalidInput(

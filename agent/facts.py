@@ -66,6 +66,8 @@ class Offer:
     cpus: int = 0
     memory_bytes: int = 0
     devices: Mapping[str, int] = field(default_factory=dict)
+    ips: Callable[[], tuple[str, ...]] = tuple
+    """Returns the addresses from which the machine may connect to other nodes."""
 
 
 class _Answer(msgspec.Struct, frozen=True):
@@ -167,6 +169,7 @@ class MachineFacts:
             volumes=answer.volumes,
             outside_volumes=answer.outside_volumes,
             machine=answer.machine,
+            ips=self._offer.ips(),
         )
 
     def _present(self) -> set[str]:

@@ -33,7 +33,7 @@ from agent.log_forwarding import Tasks, forward_to
 from agent.metrics.gauge import KernelGauge
 from agent.metrics.node import NodeReader
 from agent.metrics.tasks import TaskReader
-from agent.network.addresses import ip_of, own_address
+from agent.network.addresses import ip_of, own_address, sending_addresses
 from agent.network.setup import Made, leave
 from agent.previous_runtime import previous_runtime, remember
 from agent.reporter import Reporter
@@ -151,7 +151,7 @@ def _change_cluster(config: AgentConfig) -> int:
 
 
 async def _end_tasks(config: AgentConfig) -> int:
-    runtime, _ = await choose_runtime(config, SystemClock(), "127.0.0.1", Reporter())
+    runtime, made = await choose_runtime(config, SystemClock(), "127.0.0.1", Reporter())
     try:
         here = await runtime.list()
         await asyncio.gather(*(runtime.stop(one.task, "", one.stop_grace_ms) for one in here))
@@ -159,6 +159,7 @@ async def _end_tasks(config: AgentConfig) -> int:
             await runtime.remove(one.task)
         if runtime.name == RuntimeKind.DOCKER.value and Firewall().is_ours:
             await _close_openings(config)
+        await made.task_ports.remove()
     except RuntimeFailure as failure:
         raise Conflict(f"the tasks of this machine cannot be ended: {failure}") from failure
     finally:
@@ -188,14 +189,14 @@ async def _serve(config: AgentConfig) -> Collection[str]:
     if may_have_engine and (former := kept.instead_of(ip)):
         address, ip, config = former, former, replace(config, address=former)
     runtime, made = await choose_runtime(config, clock, ip, reporter)
-    parts = _parts(config, clock, runtime, address, made, reporter)
+    parts = _parts(config, clock, runtime, (address, ip), made, reporter)
     has_engine = runtime.name == RuntimeKind.DOCKER.value and is_engine_here
     missing = missing_address(ip, has_engine=has_engine)
     places = places_of(config, runtime.name)
 
     def remark() -> str:
         of_setup = missing() or kept.trouble or made.trouble(ip) or places.trouble()
-        return "; also, ".join(filter(None, (of_setup, parts.remark())))
+        return "; also, ".join(filter(None, (of_setup, made.task_ports.trouble, parts.remark())))
 
     agent = Agent(replace(parts, remark=remark))
     kept.remember(ip, has_engine=has_engine)
@@ -225,10 +226,11 @@ def _parts(
     config: AgentConfig,
     clock: Clock,
     runtime: Runtime,
-    address: str,
+    place: tuple[str, str],
     made: Made,
     reporter: Reporter,
 ) -> AgentParts:
+    address, ip = place
     offer = Offer(
         name=NodeName(config.name),
         address=address,
@@ -236,6 +238,7 @@ def _parts(
         cpus=config.cpus,
         memory_bytes=config.memory_mib * MIB,
         devices=config.devices,
+        ips=partial(sending_addresses, ip),
     )
     store = DiskStore(config.data, config.name)
     facts = MachineFacts(offer, runtime, config.data, store.apps)
@@ -269,6 +272,7 @@ def _parts(
         contents=made.contents,
         blocks=made.blocks,
         meshing=made.meshing,
+        task_ports=made.task_ports,
         forward=_forward(config, runtime, clock),
     )
 

@@ -1,7 +1,7 @@
 """Chooses the runtime of an agent, and builds it with its network and folders."""
 
 import asyncio
-from functools import partial
+from dataclasses import replace
 from pathlib import Path
 from random import Random
 from typing import Final
@@ -16,6 +16,7 @@ from agent.runtime.firewall import Firewall
 from agent.runtime.mount_table import mount_table
 from agent.runtime.needed_addresses import NeededAddresses
 from agent.runtime.task_files import Places, memory_folder
+from agent.runtime.task_ports import TaskPorts
 from orb.clock import Clock
 from orb.extras import check_extra
 from orb.logs import Logger
@@ -34,9 +35,12 @@ async def choose_runtime(
     config: AgentConfig, clock: Clock, address: str, reporter: Reporter
 ) -> tuple[Runtime, Made]:
     """The configured runtime and its network; its dependencies are imported only here."""
-    network = partial(
-        make, config, clock, reporter, cluster_of(config.certs), _certificates(config)
-    )
+
+    def network() -> Made:
+        made = make(config, clock, reporter, cluster_of(config.certs), _certificates(config))
+        clients = config.task_clients if config.close_task_ports else None
+        return replace(made, task_ports=TaskPorts(owner_of(config), config.data, clients))
+
     made = network()
     if config.runtime is RuntimeKind.DOCKER:
         return _docker(config, address, made), made
@@ -94,10 +98,12 @@ def _docker(config: AgentConfig, address: str, made: Made) -> Runtime:
         blocks=made.blocks if made.services is not None else Blocks(),
         routes=made.route,
         needed=NeededAddresses(address, servers, reserved=made.reserved),
+        task_ports=made.task_ports,
     )
     if config.container_ranges == CONTAINER_RANGES and made.services is not None:
         made.blocks.ask()
     runtime = DockerRuntime(config.docker_host, owner, address, places, made.resolver, around)
+    made.task_ports.has_containers = config.docker_host.startswith("unix:")
     if made.services is not None:
         made.services.callers = runtime.callers
     return runtime

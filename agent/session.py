@@ -219,6 +219,8 @@ class Session:
         hello.takes_route_changes, hello.route_checksums, hello.mesh_checksums = True, routes, mesh
         hello.blocks.extend(self._parts.blocks.known)
         hello.recoveries.extend(cluster.recoveries())
+        if (checksum := self._parts.task_ports.begin()) is not None:
+            hello.node_addresses = checksum
         await call.send(pb.AgentMessage(hello=hello))
 
     def _check_cluster(self, welcome: pb.Welcome) -> None:
@@ -326,10 +328,11 @@ class Session:
                     self._patience.only_server = (self.server, *servers) if is_alone else ()
                     link.separate_streams(wanted=self.server in servers or is_alone)
                 case "assignments":
+                    self._parts.task_ports.note_assignments()
                     await self._parts.network.ready()
                     await self._parts.meshing.ready()
                     self._take(message.assignments, intake)
-                case "routes" | "blocks" | "mesh" | "try_tasks":
+                case "routes" | "blocks" | "mesh" | "try_tasks" | "node_addresses":
                     self._take_addresses(message)
                 case "contents":
                     self._parts.contents.take(message.contents.contents)
@@ -344,11 +347,13 @@ class Session:
             message = await call.receive()
 
     def _take_addresses(self, message: pb.ServerMessage) -> None:
-        """Accept routes, the container network, endpoints to try, or this node's blocks."""
+        """Accept routes, the container network, addresses of others, or this node's blocks."""
         if message.HasField("routes"):
             self._parts.network.take(message.routes)
         elif message.HasField("mesh"):
             self._parts.meshing.take(message.mesh)
+        elif message.HasField("node_addresses"):
+            self._parts.task_ports.take(message.node_addresses)
         elif message.HasField("try_tasks"):
             self._witness.take(message.try_tasks)
         else:

@@ -17,6 +17,7 @@ from agent.reporter import Reporter
 from agent.runtime.base import Runtime
 from agent.runtime.blocks import Blocks
 from agent.runtime.former_volumes import FormerVolumes
+from agent.runtime.task_ports import TaskPorts
 from orb.clock import Clock
 from orb.ids import TaskId
 from orb.work import Assignment, NodeFacts, Usage
@@ -72,6 +73,7 @@ class SessionParts:
     former_volumes: FormerVolumes = field(default_factory=FormerVolumes)
     blocks: Blocks = field(default_factory=Blocks)
     meshing: Meshing = field(default_factory=NoMeshing)
+    task_ports: TaskPorts = field(default_factory=TaskPorts)
     metrics: Newest = field(default_factory=Newest)
     knows_containers: Callable[[], bool] = lambda: True
     """Whether the runtime has listed its containers. Before, the servers keep what they know of

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Iterator
 from functools import lru_cache
-from ipaddress import IPv4Address, IPv4Network
+from ipaddress import IPv4Address, IPv4Network, ip_address
 from typing import Final, NamedTuple
 
 NETWORKS: Final = ("10.216.0.0/13", "10.88.0.0/13", "172.24.0.0/14")
@@ -102,3 +102,11 @@ def container_network(text: str) -> str:
         first, last = NETWORK_PREFIXES[0], NETWORK_PREFIXES[-1]
         raise ValueError(f"{network} is too large or too small: /{first} to /{last} will do")
     return str(network)
+
+
+def is_ip(text: str) -> bool:
+    """Whether it is an IP address without a zone, which could contain any text."""
+    try:
+        return "%" not in text and bool(ip_address(text))
+    except ValueError:
+        return False

@@ -29,6 +29,11 @@ def hash_of(*parts: bytes) -> int:
     return int.from_bytes(blake2b(joined, digest_size=8).digest())
 
 
+def checksum_of(words: Iterable[str]) -> int:
+    """The checksum of a set of words that is compared as a whole."""
+    return hash_of("\n".join(sorted(words)).encode())
+
+
 def usable(packed: bytes) -> bytes:
     """Checksums from the other side; empty unless they have this format."""
     return packed if len(packed) == _PACKED.size else b""

@@ -26,6 +26,8 @@ REPORTS_PER_MESSAGE_MAX: Final = 500
 """Reports in one message of an agent; the rest goes into the next."""
 TRIED_ENDPOINTS_MAX: Final = 256
 """Endpoints of tasks on silent nodes that an agent tries at once; more wait for the next round."""
+IPS_MAX: Final = 16
+"""Addresses of one machine in its facts."""
 UNCONNECTED_MAX: Final = 256
 """Addresses on LANs, and containers on closed bridges, in a heartbeat; `status` misses others."""
 
@@ -242,6 +244,8 @@ class NodeFacts:
     """The reason for *disk_full* is a file system that has turned read-only."""
     outside_volumes: tuple[str, ...] = ()
     """The names of volumes with data that others have created, such as Compose; sorted."""
+    ips: tuple[str, ...] = ()
+    """The IP addresses from which the machine may connect to other nodes, at most IPS_MAX."""
 
     @property
     def disk_fault(self) -> str:

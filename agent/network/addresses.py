@@ -19,6 +19,7 @@ from agent.network.parts import Place
 from orb.config_kinds import Address
 from orb.errors import NotFound
 from orb.spec import Port, Protocol
+from orb.work import IPS_MAX
 
 OF_CONTAINERS: Final = re.compile("(orb-[0-9a-f]{10}|br-[0-9a-f]{12}|veth[0-9A-Za-z]{6,})$")
 """Network interfaces of containers. They come and go with apps, so no port is published there. The
@@ -78,6 +79,12 @@ def client_cards() -> list[tuple[str, str]]:
     """The interfaces at which other machines may connect, each with an IPv4 address."""
     found = ((label.partition(":")[0], address) for label, address in _cards())
     return [one for one in found if one[0] not in _LAST and not one[0].startswith("orbmesh-")]
+
+
+def sending_addresses(ip: str) -> tuple[str, ...]:
+    """The addresses from which this machine may connect to other nodes, first its own *ip*."""
+    found = dict.fromkeys((ip, *sorted(at for _, at in client_cards()), *_own_ipv6()))
+    return tuple(one for one in found if "%" not in one and not is_loopback(one))[:IPS_MAX]
 
 
 def outward_address() -> str:

@@ -19,13 +19,13 @@ FIRST: Final = 20_000
 LAST: Final = 65_535
 PORTS: Final = f"{FIRST}:{LAST}"
 MANUAL_RULE: Final = f"--ctorigdstport {PORTS}"
-"""A part of the rule that the manual recommends."""
+"""A part of the rule by which operators close these ports themselves."""
 TARGETS: Final = (80, 6379, 9999)
 """They stand for all ports of containers. Rules for single ports close too little."""
 WARNING: Final = (
-    "its address is public, so anybody may reach its containers at ports from 20000 on: close "
-    "these as in docs/install.md#4-firewalls; if another firewall does, run `iptables -I INPUT -p "
-    f"tcp --dport {PORTS} -m comment --comment orb-checked`"
+    "its address is public, so anybody may reach its containers at ports from 20000 on: give "
+    "its agent `close-task-ports = true`; if another firewall closes them, run `iptables -I INPUT "
+    f"-p tcp --dport {PORTS} -m comment --comment orb-checked`"
 )
 _RANGE: Final = Path("/proc/sys/net/ipv4/ip_local_port_range")
 
@@ -49,9 +49,9 @@ def warning(
     if first < FIRST and is_any_open(first, FIRST - 1):
         return (
             "its address is public, and the sysctl `net.ipv4.ip_local_port_range` gives its "
-            f"containers ports from {first} on: see docs/install.md#4-firewalls; if another "
-            f"firewall closes these, run `iptables -I INPUT -p tcp --dport {first}:65535 -m "
-            "comment --comment orb-checked`"
+            f"containers ports from {first} on: give its agent `close-task-ports = true`; if "
+            "another firewall closes them, run `iptables -I INPUT -p tcp --dport "
+            f"{first}:65535 -m comment --comment orb-checked`"
         )
     is_closed = _has_manual_rule(saved, card) or not is_any_open(max(first, FIRST), LAST)
     return "" if is_closed else WARNING

@@ -13,6 +13,7 @@ from itertools import chain
 from typing import Final
 
 from agent.network.route_changes import Change, with_changes, with_groups
+from orb.address_blocks import is_ip
 from orb.errors import InvalidInput
 from orb.ids import ServiceKey
 from orb.route_checksums import RouteChecksums
@@ -209,7 +210,7 @@ def _listen(listen: Listen) -> Iterator[str]:
         yield f"the protocol {listen.protocol[:20]!r} is neither tcp nor udp"
     if listen.published is not None and not _is_port(listen.published):
         yield f"the published port {listen.published} is no port"
-    if listen.host_ip and not _is_address(listen.host_ip):
+    if listen.host_ip and not is_ip(listen.host_ip):
         yield f"{listen.host_ip[:80]!r} is no IP address"
     yield from _detours(listen.detours)
 
@@ -252,17 +253,9 @@ def _port(port: BoundPort) -> Iterator[str]:
     if port.protocol not in PROTOCOLS:
         yield f"the protocol {port.protocol[:20]!r} is neither tcp nor udp"
     for address in (port.address, *([port.direct] if port.direct else [])):
-        if not _is_address(address):
+        if not is_ip(address):
             yield f"{address[:80]!r} is no IP address"
 
 
 def _is_port(number: int) -> bool:
     return 1 <= number <= PORT_MAX
-
-
-def _is_address(text: str) -> bool:
-    """Whether it is an address without a zone, which could contain any text."""
-    try:
-        return "%" not in text and bool(ipaddress.ip_address(text))
-    except ValueError:
-        return False

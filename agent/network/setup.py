@@ -7,7 +7,7 @@ them. `leave` removes them when the agent is gone for good.
 import asyncio
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from ipaddress import IPv4Network
 from pathlib import Path
 from random import Random
@@ -45,6 +45,7 @@ from agent.reporter import Reporter
 from agent.runtime.blocks import Blocks, reached
 from agent.runtime.firewall import Firewall
 from agent.runtime.names import Addresses, NoCallers, Resolver
+from agent.runtime.task_ports import TaskPorts
 from orb.address_blocks import networks_of
 from orb.clock import Clock
 from orb.ids import ServiceKey
@@ -76,6 +77,7 @@ class Made:
     meshing: Meshing
     had_proxy: bool = False
     """An earlier agent has applied routes here."""
+    task_ports: TaskPorts = field(default_factory=TaskPorts)
 
     def trouble(self, ip: str) -> str:
         """A problem if containers of the node at *ip* need a proxy or a program that it lacks.
@@ -188,11 +190,12 @@ def _blocks(servers: Sequence[str], reporter: Reporter) -> Blocks:
 def _skipped_rules(config: AgentConfig, firewall: Firewall | None, blocks: Blocks) -> SkippedRules:
     own = next(iter(config.container_ranges), "")  # for a cluster without a container network
     may_have_engine = config.runtime in {RuntimeKind.AUTO, RuntimeKind.DOCKER}
+    may_be_open = may_have_engine and not config.close_task_ports
     return SkippedRules(
         firewall,
         network=lambda: blocks.network or own,
         aside=asyncio.to_thread,
-        task_address=(lambda: asyncio.to_thread(_own_ip, config)) if may_have_engine else None,
+        task_address=(lambda: asyncio.to_thread(_own_ip, config)) if may_be_open else None,
     )
 
 

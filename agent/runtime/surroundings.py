@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from agent.runtime.blocks import Blocks
 from agent.runtime.firewall import Firewall
 from agent.runtime.needed_addresses import NeededAddresses
+from agent.runtime.task_ports import TaskPorts
 from orb.ids import ServiceKey
 from orb.routes import CONTAINER_RANGES, Route
 from orb.spec import Port
@@ -29,3 +30,4 @@ class Surroundings:
     """Returns the route of a service, if this node knows it."""
     needed: NeededAddresses = field(default_factory=NeededAddresses)
     """Those that no network of an app may take."""
+    task_ports: TaskPorts = field(default_factory=TaskPorts)

@@ -6,12 +6,13 @@ from dataclasses import replace
 from operator import le
 from typing import Final, TypeVar
 
-from orb.address_blocks import OFF, ROUTED_MAX, container_network, span_of
+from orb.address_blocks import OFF, ROUTED_MAX, container_network, is_ip, span_of
 from orb.errors import InvalidInput
 from orb.ids import NodeName
 from orb.metrics import UNKNOWN, MetricsReport, NodeMetrics, TaskMetrics
 from orb.routes import LATENCY_BOUNDS_MS, Seen, Traffic
 from orb.work import (
+    IPS_MAX,
     MESSAGE_CHARACTERS_MAX,
     REPORT_FOLDERS_MAX,
     REPORT_PORTS_MAX,
@@ -70,6 +71,8 @@ def checked_facts(facts: NodeFacts, node: NodeName) -> NodeFacts:
         raise InvalidInput(f"{node} reports a negative amount")
     if len(facts.routed) > ROUTED_MAX or not all(map(_is_network, facts.routed)):
         raise InvalidInput(f"{node} says in a way that none does which networks it reaches")
+    if len(facts.ips) > IPS_MAX or not all(map(is_ip, facts.ips)):
+        raise InvalidInput(f"{node} reports invalid IP addresses, or more than {IPS_MAX}")
     if facts.container_network and not _is_container_network(facts.container_network):
         raise InvalidInput(f"{node} reports an invalid container network")
     return facts
@@ -217,6 +220,7 @@ def size_of_facts(facts: NodeFacts) -> int:
         *facts.volumes,
         *facts.outside_volumes,
         *facts.routed,
+        *facts.ips,
         facts.container_network,
     ]
     return RECORD_BYTES + sum(8 + BYTES_PER_CHARACTER * len(word) for word in words)

@@ -20,6 +20,7 @@ from controlplane.dispatcher.lost_changes import NOTHING, WHY, LostChanges, Obey
 from controlplane.dispatcher.mesh import Mesh
 from controlplane.dispatcher.mesh_sender import MeshSender
 from controlplane.dispatcher.messages import Encoder
+from controlplane.dispatcher.node_addresses import NodeAddresses
 from controlplane.dispatcher.relays import Relays
 from controlplane.dispatcher.replaced_machines import ended_tasks, lost_volumes, paths_in_doubt
 from controlplane.dispatcher.sessions import Session, Sessions
@@ -77,6 +78,7 @@ class Dispatcher:
         self._collector = Collector(proposer, clock, lambda: agreement.status().role is Role.LEADER)
         self.traffic: Final = Traffic(state, clock, self.sessions, self._collector.happened)
         self.mesh: Final = Mesh(state)
+        self.addresses: Final = NodeAddresses(state, clock)
         self.unhealthy: Final = Unhealthy(state, self._collector.happened)
         self.lags: Final = Lags(state, self.relays, clock, self._waiting, self._collector.happened)
         self._leader = leader
@@ -328,6 +330,7 @@ class Dispatcher:
                 words = self.state.words
                 await self._repeat()
             self.sessions.ask_for_heartbeats(self.pace.heartbeat_ms)
+            self.sessions.wake_for_addresses(self.addresses)
             self.sessions.sweep(self.state, self._clock.monotonic(), self.pace.patience)
             self.traffic.handover.patience = self.pace.patience
             self._end_unhealthy()

@@ -136,6 +136,8 @@ class Agents(AgentsServicer):
         receiver = Receiver(hello.takes_route_changes, usable(hello.route_checksums))
         session.routes_told.receiver = receiver
         session.mesh_told.checksums = usable(hello.mesh_checksums)
+        if hello.HasField("node_addresses"):
+            session.addresses_told.checksum = hello.node_addresses
         self._ends.note_caller(context)
         log.info("an agent has connected", node=node, tasks=len(reports))
         talk = _SessionStream(self._dispatcher, session)
@@ -281,7 +283,8 @@ class _SessionStream:
         """Separate from `speak`, so that a waiting session does not keep its last message."""
         dispatcher = self._dispatcher
         state, traffic = dispatcher.state, dispatcher.traffic
-        for message in self._session.messages(state, dispatcher.encoder, traffic, dispatcher.mesh):
+        session, known = self._session, (dispatcher.encoder, traffic, dispatcher.mesh)
+        for message in session.messages(state, *known, dispatcher.addresses):
             if not isinstance(message, bytes) and message.HasField("assignments"):
                 message.assignments.index = state.index
             with traffic.turns.writing(len(state.nodes)):

@@ -19,6 +19,7 @@ from controlplane.dispatcher.callers import NOBODY, UNDATED, Claim
 from controlplane.dispatcher.mesh import Mesh
 from controlplane.dispatcher.mesh_messages import Told
 from controlplane.dispatcher.messages import NEEDS_MAX, Encoder, answers
+from controlplane.dispatcher.node_addresses import AddressesTold, NodeAddresses
 from controlplane.dispatcher.route_messages import RoutesTold
 from controlplane.dispatcher.traffic import Traffic
 from controlplane.dispatcher.welcome import Welcome, of_cluster
@@ -79,6 +80,7 @@ class Session:
         self.welcome = Welcome()
         self._blocks_told: tuple[tuple[str, ...], str] | None = None
         self.mesh_told = Told()
+        self.addresses_told = AddressesTold()
 
     def hurry(self) -> None:
         """Wake it before the sessions that only lack routes or a welcome."""
@@ -155,11 +157,14 @@ class Session:
         encoder: Encoder,
         traffic: Traffic | None = None,
         mesh: Mesh | None = None,
+        addresses: NodeAddresses | None = None,
     ) -> Iterator[pb.ServerMessage | bytes]:
         """The messages to send now: first the complete set of assignments, then changes. Those
         about the container network are serialized already."""
         if self.welcome.is_due(state):  # first, because the agent may have to refuse the rest
             yield self.welcome.message(state)
+        if addresses is not None:
+            yield from addresses.messages(self.addresses_told)
         while self._commands:
             yield self._commands.popleft()
         routes = None if traffic is None else traffic.routes
@@ -343,6 +348,12 @@ class Sessions:
         for session in self._of_node.values():
             if session.welcome.heartbeat_ms != every_ms:
                 session.welcome.heartbeat_ms = every_ms
+                session.wake.set()
+
+    def wake_for_addresses(self, addresses: NodeAddresses) -> None:
+        """Wake the sessions that want the addresses of all nodes, and lack some."""
+        for session in self._of_node.values():
+            if addresses.are_due(session.addresses_told):
                 session.wake.set()
 
     def sweep(self, state: State, now_s: float, patience: int = 1) -> None:

@@ -56,7 +56,7 @@ class AgentMessage(_message.Message):
     def __init__(self, hello: _Optional[_Union[Hello, _Mapping]] = ..., heartbeat: _Optional[_Union[Heartbeat, _Mapping]] = ..., reports: _Optional[_Union[Reports, _Mapping]] = ..., facts: _Optional[_Union[_types_pb2.NodeFacts, _Mapping]] = ..., needs: _Optional[_Union[Needs, _Mapping]] = ..., seen: _Optional[_Union[_types_pb2.Seen, _Mapping]] = ..., traffic: _Optional[_Union[TrafficReport, _Mapping]] = ..., need_image: _Optional[_Union[NeedImage, _Mapping]] = ..., need_login: _Optional[_Union[NeedLogin, _Mapping]] = ..., image_found: _Optional[_Union[ImageFound, _Mapping]] = ..., registry_answer: _Optional[_Union[RegistryAnswer, _Mapping]] = ..., held_images: _Optional[_Union[HeldImages, _Mapping]] = ..., metrics: _Optional[_Union[_types_pb2.MetricsReport, _Mapping]] = ..., mesh: _Optional[_Union[MeshPart, _Mapping]] = ..., reached: _Optional[_Union[ReachedTasks, _Mapping]] = ...) -> None: ...
 
 class Hello(_message.Message):
-    __slots__ = ("facts", "reports", "cluster", "blocks", "recoveries", "index", "takes_route_changes", "route_checksums", "mesh_checksums")
+    __slots__ = ("facts", "reports", "cluster", "blocks", "recoveries", "index", "takes_route_changes", "route_checksums", "mesh_checksums", "node_addresses")
     FACTS_FIELD_NUMBER: _ClassVar[int]
     REPORTS_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_FIELD_NUMBER: _ClassVar[int]
@@ -66,6 +66,7 @@ class Hello(_message.Message):
     TAKES_ROUTE_CHANGES_FIELD_NUMBER: _ClassVar[int]
     ROUTE_CHECKSUMS_FIELD_NUMBER: _ClassVar[int]
     MESH_CHECKSUMS_FIELD_NUMBER: _ClassVar[int]
+    NODE_ADDRESSES_FIELD_NUMBER: _ClassVar[int]
     facts: _types_pb2.NodeFacts
     reports: _containers.RepeatedCompositeFieldContainer[_types_pb2.Report]
     cluster: str
@@ -75,7 +76,8 @@ class Hello(_message.Message):
     takes_route_changes: bool
     route_checksums: bytes
     mesh_checksums: bytes
-    def __init__(self, facts: _Optional[_Union[_types_pb2.NodeFacts, _Mapping]] = ..., reports: _Optional[_Iterable[_Union[_types_pb2.Report, _Mapping]]] = ..., cluster: _Optional[str] = ..., blocks: _Optional[_Iterable[str]] = ..., recoveries: _Optional[_Iterable[str]] = ..., index: _Optional[int] = ..., takes_route_changes: _Optional[bool] = ..., route_checksums: _Optional[bytes] = ..., mesh_checksums: _Optional[bytes] = ...) -> None: ...
+    node_addresses: int
+    def __init__(self, facts: _Optional[_Union[_types_pb2.NodeFacts, _Mapping]] = ..., reports: _Optional[_Iterable[_Union[_types_pb2.Report, _Mapping]]] = ..., cluster: _Optional[str] = ..., blocks: _Optional[_Iterable[str]] = ..., recoveries: _Optional[_Iterable[str]] = ..., index: _Optional[int] = ..., takes_route_changes: _Optional[bool] = ..., route_checksums: _Optional[bytes] = ..., mesh_checksums: _Optional[bytes] = ..., node_addresses: _Optional[int] = ...) -> None: ...
 
 class Groups(_message.Message):
     __slots__ = ("numbers",)
@@ -116,7 +118,7 @@ class Reports(_message.Message):
     def __init__(self, reports: _Optional[_Iterable[_Union[_types_pb2.Report, _Mapping]]] = ...) -> None: ...
 
 class ServerMessage(_message.Message):
-    __slots__ = ("assignments", "start_logs", "start_exec", "stop_stream", "contents", "routes", "start_send_image", "start_receive_image", "ask_image", "login", "no_image", "unneeded_images", "welcome", "start_search", "blocks", "mesh", "try_tasks")
+    __slots__ = ("assignments", "start_logs", "start_exec", "stop_stream", "contents", "routes", "start_send_image", "start_receive_image", "ask_image", "login", "no_image", "unneeded_images", "welcome", "start_search", "blocks", "mesh", "try_tasks", "node_addresses")
     ASSIGNMENTS_FIELD_NUMBER: _ClassVar[int]
     START_LOGS_FIELD_NUMBER: _ClassVar[int]
     START_EXEC_FIELD_NUMBER: _ClassVar[int]
@@ -134,6 +136,7 @@ class ServerMessage(_message.Message):
     BLOCKS_FIELD_NUMBER: _ClassVar[int]
     MESH_FIELD_NUMBER: _ClassVar[int]
     TRY_TASKS_FIELD_NUMBER: _ClassVar[int]
+    NODE_ADDRESSES_FIELD_NUMBER: _ClassVar[int]
     assignments: Assignments
     start_logs: StartLogs
     start_exec: StartExec
@@ -151,7 +154,18 @@ class ServerMessage(_message.Message):
     blocks: Blocks
     mesh: Mesh
     try_tasks: TryTasks
-    def __init__(self, assignments: _Optional[_Union[Assignments, _Mapping]] = ..., start_logs: _Optional[_Union[StartLogs, _Mapping]] = ..., start_exec: _Optional[_Union[StartExec, _Mapping]] = ..., stop_stream: _Optional[_Union[StopStream, _Mapping]] = ..., contents: _Optional[_Union[Contents, _Mapping]] = ..., routes: _Optional[_Union[Routes, _Mapping]] = ..., start_send_image: _Optional[_Union[StartSendImage, _Mapping]] = ..., start_receive_image: _Optional[_Union[StartReceiveImage, _Mapping]] = ..., ask_image: _Optional[_Union[AskImage, _Mapping]] = ..., login: _Optional[_Union[Login, _Mapping]] = ..., no_image: _Optional[_Union[NoImage, _Mapping]] = ..., unneeded_images: _Optional[_Union[UnneededImages, _Mapping]] = ..., welcome: _Optional[_Union[Welcome, _Mapping]] = ..., start_search: _Optional[_Union[StartSearch, _Mapping]] = ..., blocks: _Optional[_Union[Blocks, _Mapping]] = ..., mesh: _Optional[_Union[Mesh, _Mapping]] = ..., try_tasks: _Optional[_Union[TryTasks, _Mapping]] = ...) -> None: ...
+    node_addresses: NodeAddresses
+    def __init__(self, assignments: _Optional[_Union[Assignments, _Mapping]] = ..., start_logs: _Optional[_Union[StartLogs, _Mapping]] = ..., start_exec: _Optional[_Union[StartExec, _Mapping]] = ..., stop_stream: _Optional[_Union[StopStream, _Mapping]] = ..., contents: _Optional[_Union[Contents, _Mapping]] = ..., routes: _Optional[_Union[Routes, _Mapping]] = ..., start_send_image: _Optional[_Union[StartSendImage, _Mapping]] = ..., start_receive_image: _Optional[_Union[StartReceiveImage, _Mapping]] = ..., ask_image: _Optional[_Union[AskImage, _Mapping]] = ..., login: _Optional[_Union[Login, _Mapping]] = ..., no_image: _Optional[_Union[NoImage, _Mapping]] = ..., unneeded_images: _Optional[_Union[UnneededImages, _Mapping]] = ..., welcome: _Optional[_Union[Welcome, _Mapping]] = ..., start_search: _Optional[_Union[StartSearch, _Mapping]] = ..., blocks: _Optional[_Union[Blocks, _Mapping]] = ..., mesh: _Optional[_Union[Mesh, _Mapping]] = ..., try_tasks: _Optional[_Union[TryTasks, _Mapping]] = ..., node_addresses: _Optional[_Union[NodeAddresses, _Mapping]] = ...) -> None: ...
+
+class NodeAddresses(_message.Message):
+    __slots__ = ("full", "add", "remove")
+    FULL_FIELD_NUMBER: _ClassVar[int]
+    ADD_FIELD_NUMBER: _ClassVar[int]
+    REMOVE_FIELD_NUMBER: _ClassVar[int]
+    full: bool
+    add: _containers.RepeatedScalarFieldContainer[str]
+    remove: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, full: _Optional[bool] = ..., add: _Optional[_Iterable[str]] = ..., remove: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class TryTasks(_message.Message):
     __slots__ = ("endpoints",)

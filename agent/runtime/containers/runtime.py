@@ -100,7 +100,7 @@ class DockerRuntime:
         self._rules = Rules(firewall, *checked) if firewall else None
         if self._rules:
             self._rules.with_ids = ClusterNetworks(self._engine, owner.cluster).with_ids
-        self._route_of = has.routes
+        self._route_of, self._task_ports = has.routes, has.task_ports
         self._images = Images(self._engine)
         self.images: ImageStore = self._images
         book = places.volumes if places else None
@@ -187,6 +187,10 @@ class DockerRuntime:
         """Add routes and run the commands after the start; again if that was interrupted. If one
         fails, stop the container, and keep it for its output."""
         container = assignment.spec.container
+        if self._task_ports.is_on:  # the engine has just chosen them, and a hook may take minutes
+            with contextlib.suppress(RuntimeFailure, docker.errors.NotFound):
+                await self._inspect(identity, assignment.task)
+            await self._task_ports.close()
         await self._routes.after_start(identity, container)
         try:
             await after_start(self._engine, identity, container.post_start)
@@ -214,7 +218,9 @@ class DockerRuntime:
 
     async def list(self) -> Sequence[Running]:
         """All containers of this agent on the engine."""
+        closed = self._task_ports.containers  # one that starts meanwhile may not be listed
         found = await self._containers.all()
+        self._task_ports.forget(closed.difference(one["Id"] for one in found.values()))
         self._pauses = pauses_of(found.values())
         await self._conflicts.check(found.values())
         known = {container["Id"] for container in found.values()}
@@ -230,6 +236,7 @@ class DockerRuntime:
             await self.callers.refresh()
         await self._networks.sweep()  # first: ports depend on the networks that it finds
         seen = await asyncio.gather(*(self._look(*each) for each in found.items()))
+        await self._task_ports.close()
         if self._rules:
             shown = (one for one in seen if one and one == self._shown.get(one.container_id))
             await self._rules.check(found.values(), shown, self._route_of)
@@ -375,6 +382,7 @@ class DockerRuntime:
         await self._former.follow(inspected)
         near = await self._routes.seen_from_node(inspected)
         running = reached(inspected, openings.look(near, running)) if openings else running
+        self._task_ports.note(inspected, running.ports)
         running = await self._ends.checked(running)
         if running.is_gone or not running.running:
             return running

@@ -111,8 +111,9 @@ def test_a_machine_without_an_engine_is_not_named():
 def test_ports_below_those_of_the_manual_need_other_rules():
     low = (
         "its address is public, and the sysctl `net.ipv4.ip_local_port_range` gives its containers "
-        "ports from 10240 on: see docs/install.md#4-firewalls; if another firewall closes these, "
-        "run `iptables -I INPUT -p tcp --dport 10240:65535 -m comment --comment orb-checked`"
+        "ports from 10240 on: give its agent `close-task-ports = true`; if another firewall "
+        "closes them, run `iptables -I INPUT -p tcp --dport 10240:65535 -m comment --comment "
+        "orb-checked`"
     )
     rules = (OF_MANUAL, MARK.format("20000:65535"), MARK.format("10240:65535"), ONLY_OFFICE)
     found = told(*map(saved, rules), first=10_240)

@@ -1,0 +1,265 @@
+"""Closes the ports at which containers answer other nodes to all other machines.
+
+The table lists single ports, because ports in host mode and those of other containers may be in the
+same range. It sees packets before they are redirected, so it also covers `docker-proxy`. It stays
+when the agent ends.
+"""
+
+import asyncio
+import contextlib
+import shutil
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from ipaddress import IPv4Network, IPv6Network, collapse_addresses, ip_network
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+import msgspec
+
+from agent.runtime.base import RuntimeFailure
+from agent.runtime.programs import run_program
+from orb.address_blocks import is_ip
+from orb.checksums import checksum_of
+from orb.clock import Clock
+from orb.concurrency import run_until_set
+from orb.errors import InvalidInput
+from orb.logs import Logger
+from orb.v1 import agent_pb2 as pb
+from orb.work import BoundPort
+
+FILE: Final = "task-ports.json"
+"""In the folder of the agent. The next one may not reach the servers, or inspect all containers."""
+CHECK_SECONDS: Final = 5.0
+"""How often the table is looked for: a reload of nftables deletes it."""
+NFT_SECONDS: Final = 10.0
+OLD_SERVERS: Final = "`close-task-ports` does not learn the addresses of nodes: upgrade the servers"
+NO_CONTAINERS: Final = (
+    "`close-task-ports` closes only ports of containers on this machine: use a firewall for others"
+)
+
+Nft = Callable[[str], Awaitable[str]]
+"""Runs commands of `nft` as one transaction and returns their output. Raises RuntimeFailure."""
+
+log = Logger("firewall")
+
+
+class Closed(NamedTuple):
+    """A port of this machine."""
+
+    address: str
+    protocol: str
+    port: int
+
+
+class _Known(msgspec.Struct):
+    nodes: frozenset[str] | None = None
+    """None: no server has named them yet. Until then nothing is closed."""
+    ports: dict[str, frozenset[Closed]] = {}
+    """By container."""
+
+
+async def run_nft(commands: str) -> str:
+    """The `Nft` of this machine."""
+    program = shutil.which("nft") or "/usr/sbin/nft"
+    code, said = await run_program((program, "-f", "-"), NFT_SECONDS, commands)
+    if code:
+        raise RuntimeFailure(f"`nft` fails: {said.splitlines()[0] if said else code}")
+    return said
+
+
+class TaskPorts:
+    """The table of the node *owner*, whose folder is *data*. Without *clients*, who pass beside the
+    nodes, it is off, and the table of an earlier agent is removed."""
+
+    def __init__(
+        self,
+        owner: str = "",
+        data: Path | None = None,
+        clients: Sequence[str] | None = None,
+        nft: Nft = run_nft,
+    ) -> None:
+        self._table = f"orb_task_ports_{checksum_of([owner]):016x}"
+        self._file, self._clients, self._nft = data and data / FILE, clients or (), nft
+        self.is_on = clients is not None
+        self.has_containers = False
+        """Whether tasks run as containers of this machine."""
+        self._known = self._saved() if self.is_on else _Known()
+        self._changed, self._lock = asyncio.Event(), asyncio.Lock()
+        self._is_due, self._is_told = True, False
+        self._mark = self._failure = self._of_servers = ""
+
+    @property
+    def trouble(self) -> str:
+        """Why the option does not work; empty if it does."""
+        is_useless = self.is_on and not self.has_containers
+        return NO_CONTAINERS if is_useless else self._failure or self._of_servers
+
+    @property
+    def containers(self) -> frozenset[str]:
+        """Those with closed ports."""
+        return frozenset(self._known.ports)
+
+    def begin(self) -> int | None:
+        """Start a session. Returns the checksum of the known nodes; None: it needs none."""
+        self._is_told = False
+        return checksum_of(self._known.nodes or ()) if self.is_on else None
+
+    def take(self, message: pb.NodeAddresses) -> None:
+        """Accept addresses of nodes. Raises InvalidInput."""
+        if wrong := next((one for one in message.add if not is_ip(one)), None):
+            raise InvalidInput(f"the server names {wrong!r} as the IP address of a node")
+        before = frozenset() if message.full else self._known.nodes or frozenset()
+        nodes = before.difference(message.remove).union(message.add)
+        self._is_told, self._of_servers = True, ""
+        if nodes != self._known.nodes:
+            self._known.nodes = nodes
+            self._change()
+
+    def note_assignments(self) -> None:
+        """Servers that know the option send the addresses before the assignments."""
+        self._of_servers = OLD_SERVERS if self.is_on and not self._is_told else ""
+
+    def note(self, inspected: Mapping[str, Any], ports: Iterable[BoundPort]) -> None:
+        """Note the *ports* of a container; they are closed soon, or by `close`."""
+        if not self.is_on:
+            return
+        found, identity = frozenset(chosen_ports(inspected, ports)), inspected["Id"]
+        if not found:
+            self.forget([identity])
+        elif found != self._known.ports.get(identity):
+            self._known.ports[identity] = found
+            self._change()
+
+    def forget(self, containers: Iterable[str]) -> None:
+        """Release the ports of containers that have ended."""
+        for identity in containers:
+            if self._known.ports.pop(identity, None):
+                self._change()
+
+    def _change(self) -> None:
+        self._is_due = True
+        self._changed.set()
+
+    async def run(self, clock: Clock) -> None:
+        """Keep the table current until cancelled."""
+        if not self.is_on:
+            await self.remove()
+            return
+        while True:
+            self._changed.clear()
+            await self.close()
+            if await run_until_set(self._changed, clock.sleep(CHECK_SECONDS)):
+                await self._check()
+
+    async def _check(self) -> None:
+        async with self._lock:
+            try:
+                said = await self._nft(f"list chain inet {self._table} ports")
+            except RuntimeFailure:
+                said = ""
+            self._is_due |= not self._mark or self._mark not in said
+
+    async def close(self) -> None:
+        """Apply all changes so far. A failure becomes the `trouble`, and is tried again by `run`:
+        the tasks must not depend on it."""
+        async with self._lock:
+            nodes = self._known.nodes
+            if not (self._is_due and self.is_on and self.has_containers) or nodes is None:
+                return
+            self._is_due, self._mark = False, ""
+            self._save()
+            ports = frozenset[Closed]().union(*self._known.ports.values())
+            try:
+                clients = (*nodes, *self._clients)
+                text, mark = await asyncio.to_thread(table_of, self._table, clients, ports)
+                await self._nft(text)
+            except RuntimeFailure as failure:
+                self._fail(failure)
+            else:
+                self._mark, self._failure = mark, ""
+
+    def _fail(self, failure: RuntimeFailure) -> None:
+        why = f"`close-task-ports` needs root and `nft`, and ports of tasks may be open: {failure}"
+        if why != self._failure:
+            log.warning(why)
+        self._failure = why
+
+    async def remove(self) -> None:
+        """Open the ports again. Most machines have no table, and some no `nft`."""
+        if self._file is not None:
+            with contextlib.suppress(RuntimeFailure):
+                await self._nft(f"delete table inet {self._table}")
+            with contextlib.suppress(OSError):
+                self._file.unlink()
+
+    def _saved(self) -> _Known:
+        with contextlib.suppress(OSError, msgspec.DecodeError, UnicodeError):
+            known = msgspec.json.decode(self._file.read_bytes() if self._file else b"", type=_Known)
+            if all(map(is_ip, known.nodes or ())):
+                return known
+        return _Known()
+
+    def _save(self) -> None:
+        if self._file is None:
+            return
+        partial = self._file.with_suffix(".partial")
+        try:
+            partial.write_bytes(msgspec.json.encode(self._known))
+            partial.replace(self._file)
+        except OSError:  # an outdated list would shut out new nodes
+            with contextlib.suppress(OSError):
+                self._file.unlink()
+
+
+def chosen_ports(inspected: Mapping[str, Any], ports: Iterable[BoundPort]) -> Iterator[Closed]:
+    """Those *ports* of a container whose number is not from the manifest."""
+    settings = inspected["HostConfig"]
+    if not inspected["State"]["Running"] or settings["NetworkMode"].startswith("container:"):
+        return
+    asked = (settings.get("PortBindings") or {}).items()
+    named = {(key.partition("/")[2], one["HostPort"]) for key, some in asked for one in some or ()}
+    for port in ports if settings["NetworkMode"] != "host" else ():
+        if (port.protocol, str(port.host)) not in named and is_ip(port.address):
+            yield Closed(port.address, port.protocol, port.host)
+
+
+def table_of(name: str, clients: Iterable[str], ports: Iterable[Closed]) -> tuple[str, str]:
+    """The commands that replace the table, and a word that only this version of it has."""
+    networks = [ip_network(one) for one in clients]
+    fourth = collapse_addresses(one for one in networks if isinstance(one, IPv4Network))
+    sixth = collapse_addresses(one for one in networks if isinstance(one, IPv6Network))
+    places = [f"{one.address} . {one.protocol} . {one.port}" for one in sorted(ports)]
+    place = "_addr . inet_proto . inet_service"
+    sets = [
+        _set("clients4", "ipv4_addr; flags interval", map(str, fourth)),
+        _set("clients6", "ipv6_addr; flags interval", map(str, sixth)),
+        _set("ports4", f"ipv4{place}", (one for one in places if ":" not in one)),
+        _set("ports6", f"ipv6{place}", (one for one in places if ":" in one)),
+    ]
+    mark = f"{checksum_of(sets):016x}"
+    # Between connection tracking (-200) and NAT (-100). An answer to a connection of a container
+    # may arrive at the same port.
+    text = f"""table inet {name}
+delete table inet {name}
+table inet {name} {{
+{"".join(sets)}  chain clients {{
+    ct direction reply accept
+    fib daddr type != local accept
+    iifname "lo" accept
+    iifname "orb-*" accept
+    ip saddr @clients4 accept
+    ip6 saddr @clients6 accept
+    counter drop
+  }}
+  chain ports {{
+    type filter hook prerouting priority -160
+    ip daddr . meta l4proto . th dport @ports4 jump clients comment "{mark}"
+    ip6 daddr . meta l4proto . th dport @ports6 jump clients
+  }}
+}}
+"""
+    return text, mark
+
+
+def _set(name: str, kind: str, elements: Iterable[str]) -> str:
+    listed = ", ".join(elements)
+    return f"  set {name} {{ type {kind}; {f'elements = {{ {listed} }}; ' if listed else ''}}}\n"

@@ -1,0 +1,146 @@
+"""`close-task-ports` closes the ports that the engine or the agent has chosen, and no others."""
+
+import asyncio
+import re
+
+import pytest
+
+from agent.config import read_config
+from agent.runtime.base import RuntimeFailure
+from agent.runtime.task_ports import (
+    FILE,
+    NO_CONTAINERS,
+    OLD_SERVERS,
+    TaskPorts,
+)
+from orb.concurrency import run_until_set
+from orb.errors import InvalidInput
+from orb.v1 import agent_pb2 as pb
+from orb.work import BoundPort
+
+NODES = pb.NodeAddresses(full=True, add=["10.0.0.1", "10.0.0.3", "2001:db8::3"])
+PORTS = (
+    BoundPort(container=80, host=32768, address="10.0.0.1"),
+    BoundPort(container=53, host=40000, address="10.0.0.1", protocol="udp"),
+    BoundPort(container=81, host=40000, address="10.0.0.1"),
+)
+CLOSED = "10.0.0.1 . tcp . 32768, 10.0.0.1 . udp . 40000"
+
+
+def container(mode="orb-shop", *, is_running=True):
+    asked = {"80/tcp": [{"HostPort": ""}], "81/tcp": [{"HostPort": "40000"}]}
+    settings = {"NetworkMode": mode, "PortBindings": asked}
+    return {"Id": "c1", "State": {"Running": is_running}, "HostConfig": settings}
+
+
+class NoWait:
+    async def sleep(self, _):
+        await asyncio.sleep(0)
+
+
+class Kernel:
+    def __init__(self):
+        self.table, self.refusal, self.has_table = "", "", asyncio.Event()
+
+    async def __call__(self, commands):
+        if self.refusal:
+            raise RuntimeFailure(self.refusal)
+        if not commands.startswith("list "):
+            self.table = "" if commands.startswith("delete ") else commands
+            self.has_table.set()
+        return self.table
+
+    @property
+    def sets(self):
+        return dict(re.findall(r"set (\w+) .* elements = \{ (.*?) \}", self.table))
+
+
+def agent(folder, kernel, clients=()):
+    ports = TaskPorts("n1", folder, clients, kernel)
+    ports.has_containers = True
+    return ports
+
+
+async def closed(folder, kernel, inspected=None, clients=()):
+    ports = agent(folder, kernel, clients)
+    ports.take(NODES)
+    ports.note(inspected or container(), PORTS)
+    await ports.close()
+    return ports
+
+
+async def test_nodes_and_clients_pass_and_a_port_in_host_mode_stays_open(tmp_path):
+    await closed(tmp_path, kernel := Kernel(), clients=("10.0.0.2/31",))
+    assert kernel.sets == {
+        "clients4": "10.0.0.1/32, 10.0.0.2/31",
+        "clients6": "2001:db8::3/128",
+        "ports4": CLOSED,
+    }
+
+
+@pytest.mark.parametrize(
+    "inspected", [container("host"), container("container:c2"), container(is_running=False)]
+)
+async def test_a_container_without_ports_of_its_own_closes_none(tmp_path, inspected):
+    await closed(tmp_path, kernel := Kernel(), inspected)
+    assert sorted(kernel.sets) == ["clients4", "clients6"]
+
+
+async def test_the_ports_of_an_ended_container_are_released(tmp_path):
+    ports = await closed(tmp_path, kernel := Kernel())
+    ports.note(container(is_running=False), PORTS)
+    await ports.close()
+    assert sorted(kernel.sets) == ["clients4", "clients6"]
+
+
+async def test_nothing_is_closed_before_the_nodes_are_known(tmp_path):
+    (tmp_path / FILE).write_bytes(b'{"nodes": ["10.0.0.1", \xff')
+    ports = agent(tmp_path, kernel := Kernel())
+    ports.note(container(), PORTS)
+    ports.begin()
+    ports.note_assignments()
+    await ports.close()
+    assert (kernel.table, ports.trouble) == ("", OLD_SERVERS)
+    ports.take(NODES)
+    ports.note_assignments()
+    await ports.close()
+    assert (kernel.sets["ports4"], ports.trouble) == (CLOSED, "")
+
+
+async def test_the_next_agent_needs_neither_servers_nor_engine(tmp_path):
+    await closed(tmp_path, first := Kernel())
+    await agent(tmp_path, second := Kernel()).close()
+    assert second.table == first.table
+
+
+async def test_an_agent_without_the_option_removes_the_table(tmp_path):
+    await closed(tmp_path, kernel := Kernel())
+    ports = agent(tmp_path, kernel, clients=None)
+    await ports.run(NoWait())
+    assert (kernel.table, list(tmp_path.iterdir()), ports.begin()) == ("", [], None)
+
+
+@pytest.mark.parametrize("refusal", ["", "Operation not permitted"])
+async def test_a_missing_table_is_put_again(tmp_path, refusal):
+    kernel = Kernel()
+    kernel.refusal = refusal
+    ports = await closed(tmp_path, kernel)
+    assert ports.trouble.endswith(f"may be open: {refusal}") == bool(refusal)
+    kernel.table = kernel.refusal = ""
+    kernel.has_table.clear()
+    await run_until_set(kernel.has_table, ports.run(NoWait()))
+    assert (kernel.sets["ports4"], ports.trouble) == (CLOSED, "")
+
+
+def test_the_option_says_that_it_does_not_close_ports_of_processes():
+    assert (TaskPorts(clients=()).trouble, TaskPorts().trouble) == (NO_CONTAINERS, "")
+
+
+def test_text_from_a_server_does_not_reach_the_firewall():
+    with pytest.raises(InvalidInput, match="as the IP address of a node"):
+        TaskPorts(clients=()).take(pb.NodeAddresses(add=["fe80::1%}"]))
+
+
+def test_clients_need_the_option():
+    with pytest.raises(InvalidInput, match="`task-clients` has no effect"):
+        read_config(["--name=n1", "--servers=s1", "--task-clients=10.0.0.9"], {})
