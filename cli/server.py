@@ -33,6 +33,8 @@ class New(NamedTuple):
 
     name: str
     place: ServerAddress
+    may_be_old: bool = False
+    """Whether the member with this name and address may still be the one to replace."""
 
 
 @click.group()
@@ -147,7 +149,8 @@ def replace(scope: Scope, *, old: str, new: str, yes: bool, timeout: float) -> N
             await _remove_old(client, view, old, str(chosen.place.client))
             click.echo(f"server {old} is removed")
         leaves = old if gone is not None and old != chosen.name else ""
-        address = await _join_in_time(client, chosen, leaves, timeout)
+        joining = chosen._replace(may_be_old=begun and old == chosen.name)
+        address = await _join_in_time(client, joining, leaves, timeout)
         listed = with_new(client.context, address, gone.address if gone else "")
         update_context(client.context, listed)
 
@@ -236,6 +239,12 @@ async def _join(client: "Client", new: New, leaves: str) -> str:
                 await client.add_server(new.name, str(new.place.client), str(new.place.peer))
                 is_added = True
             view = await client.status()
+            if new.may_be_old and _is_former_learner(view, new):
+                is_added = False  # also if the answer is lost
+                await client.remove_server(new.name)
+                screen.say(f"server {new.name} is removed")
+                new = new._replace(may_be_old=False)
+                continue
             first = first or view
             address = _address_of(view, new)
             line, is_done = await _take_next_step(client, view, new, leaves, first.index)
@@ -243,15 +252,19 @@ async def _join(client: "Client", new: New, leaves: str) -> str:
             if isinstance(error, NoQuorum) and not is_added:
                 raise  # nothing was done, and waiting does not help
             line, is_done = error.message, False
-        if screen.live:
+        if screen.live or line != told:
             screen.draw([f"{new.name}  {line}"])
-        elif line != told:
-            screen.say(f"{new.name}  {line}")
         told = line
         if is_done:
             screen.keep()
             return address
         await asyncio.sleep(LOOK_AGAIN_S)
+
+
+def _is_former_learner(view: StatusView, new: New) -> bool:
+    """A dead learner looks like the one of an earlier attempt, until its successor answers."""
+    found = _find(view, new.name)
+    return found is not None and found.role == "learner" and found.has_lost_folder
 
 
 def _address_of(view: StatusView, new: New) -> str:

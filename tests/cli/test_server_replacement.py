@@ -4,6 +4,7 @@ import os
 from dataclasses import replace
 
 import pytest
+from google.protobuf.message import Message
 
 from cli import contexts
 from cli.client import Client
@@ -126,3 +127,25 @@ def test_a_context_keeps_a_server_that_answers(
     monkeypatch.setattr(Client, "remove_server", remove_server)
     orbctl("server", *words, "-y")
     assert [one.servers for one in contexts.all_contexts()] == [(*dead, leader.address)]
+
+
+@pytest.mark.parametrize(("role", "removals"), [("learner", 1), ("follower", 0)])
+def test_a_dead_learner_is_removed_once_its_successor_answers_at_its_address(
+    orbctl: Orbctl, cluster: FakeCluster, role: str, removals: int
+) -> None:
+    """The successor starts after the command. A voter is never removed without the question."""
+    leader = replace(a_server("s1", "leader"), version="0.2.0")
+    dead = replace(a_server("s4", "learner", healthy=False), version="0.2.0")
+
+    class Calls(list[tuple[str, Message]]):
+        def append(self, call: tuple[str, Message]) -> None:
+            super().append(call)
+            if call[0] == "AddServer" and not cluster.asked("RemoveServer"):
+                emptied = replace(dead, role=role, version="", has_lost_folder=True)
+                cluster.status = a_status(servers=(leader, emptied))
+            elif call[0] == "AddServer":
+                cluster.status = a_status(servers=(leader, replace(dead, healthy=True)))
+
+    cluster.status, cluster.calls = a_status(servers=(leader, dead)), Calls()
+    result = orbctl("server", "replace", "s4", S4, "--timeout", "5s")
+    assert (result.exit_code, len(cluster.asked("RemoveServer"))) == (1 - removals, removals)
