@@ -63,7 +63,7 @@ def resolve(
     if name is not None:
         return load(name, environ)
     if environ.get("ORB_SERVERS") or environ.get("ORB_CERTS"):
-        return _from_environment(environ)
+        return from_environment(environ)
     known = all_contexts(environ, strict=changes)
     here = _of_folder(known, standing_in)
     if here is not None:
@@ -185,7 +185,8 @@ def checked_address(address: str) -> str:
     return address
 
 
-def _from_environment(environ: Mapping[str, str]) -> Context:
+def from_environment(environ: Mapping[str, str]) -> Context:
+    """The context of ORB_SERVERS and ORB_CERTS. Raises InvalidInput."""
     servers = tuple(environ.get("ORB_SERVERS", "").replace(",", " ").split())
     certificates = environ.get("ORB_CERTS", "")
     if not servers or not certificates:

@@ -14,6 +14,7 @@ from cli.apply import apply
 from cli.certificate import certificate
 from cli.completion import completes, completion
 from cli.context import context
+from cli.contexts import from_environment, has_contexts
 from cli.describe import describe
 from cli.dev import dev
 from cli.environment_commands import env, secret
@@ -36,7 +37,7 @@ from cli.safe_output import harmless_output
 from cli.scope import ENVIRONMENT, Scope, context_option
 from cli.server import server
 from cli.status import status
-from cli.suggestions import as_typed, in_scope
+from cli.suggestions import as_typed, in_scope, suggest_variables
 from cli.top import top
 from cli.undo import undo
 from orb.errors import InvalidInput, OrbError
@@ -101,7 +102,8 @@ class CommandGroup(click.Group):
     ) -> click.Context:
         """Parse the options before the command, of which some print and end the program."""
         typed = tuple(args)  # click consumes them
-        with _shown_errors(), self._naming_alternatives(typed):
+        # Suggestions keep their variables in a context, and the real one does not exist yet.
+        with click.Context(self), _shown_errors(), self._naming_alternatives(typed):
             made = super().make_context(info_name, args, parent, **extra)
         made.meta[_TYPED] = typed
         return made
@@ -114,7 +116,7 @@ class CommandGroup(click.Group):
         except click.NoSuchOption as error:
             if (known := unknown_option(error, self)) is None:
                 raise
-            known.remedy = as_typed(known.remedy, typed)
+            known.remedy = _repeated(known.remedy, typed)
             raise ShownError(known) from None
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
@@ -138,7 +140,7 @@ class CommandGroup(click.Group):
         if words is not None:
             return super().resolve_command(ctx, [*words, *args[1:]])
         if (instead := INSTEAD.get(args[0])) is not None and not ctx.resilient_parsing:
-            remedy = as_typed(instead, ctx.meta[_TYPED])
+            remedy = _repeated(instead, ctx.meta[_TYPED])
             raise InvalidInput(f"there is no command `orbctl {args[0]}`", remedy=remedy)
         return super().resolve_command(ctx, args)
 
@@ -151,6 +153,15 @@ class CommandGroup(click.Group):
                 if isinstance(error.__context__, KeyboardInterrupt):
                     raise Interrupted("") from None
                 raise
+
+
+def _repeated(remedy: str, typed: Sequence[str]) -> str:
+    """The remedy for a command line that cannot be parsed, with its cluster and environment."""
+    with contextlib.suppress(InvalidInput):  # the variables are not set, or name no cluster
+        found = from_environment(os.environ)
+        if has_contexts():
+            suggest_variables(found.servers, found.certificates)
+    return as_typed(remedy, typed)
 
 
 @contextlib.contextmanager

@@ -163,6 +163,24 @@ def test_the_variables_of_a_cluster_are_named_if_a_context_leads_to_another(
 
 
 @pytest.mark.parametrize(
+    ("typed", "meant"),
+    [
+        ("kill web", "{} orbctl restart web"),
+        ("up --scale web=3", "{} orbctl scale web=3"),
+        ("-f a.yaml up", "{} orbctl apply -f …"),
+        ("--context prod kill web", "orbctl --context prod restart web"),
+    ],
+)
+def test_the_variables_are_named_for_a_command_line_that_is_not_parsed(
+    orbctl: Orbctl, typed: str, meant: str
+) -> None:
+    save(Context(name="prod", servers=("localhost:1",), certificates=Path("/prod")))
+    variables = " ".join(f"{name}={os.environ[name]}" for name in ("ORB_SERVERS", "ORB_CERTS"))
+    remedy = orbctl(*typed.split()).stderr.splitlines()[1]
+    assert re.findall("`([^`]*)`", remedy) == [meant.format(variables)]
+
+
+@pytest.mark.parametrize(
     ("implied", "options", "own", "expected"),
     [
         ("", (), "default", "orbctl down shop"),
