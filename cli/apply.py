@@ -1,6 +1,7 @@
 """`orbctl apply`: creates or updates an app from its manifest, and waits for the release."""
 
 import contextlib
+import os
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -23,6 +24,7 @@ from cli.apply_release import (
     warn_of_ignored_settings,
     with_other_services,
 )
+from cli.failed_applies import note_attempt
 from cli.fetching import fetch_images, no_fetch_option, question
 from cli.formatting import plain
 from cli.naming import COUNT_MAX
@@ -84,8 +86,6 @@ def _use_env_files(
 def _naming(files: tuple[Path, ...]) -> "Iterator[None]":
     """Name the files in COMPOSE_ENV_FILES until the command ends, one a line: a comma belongs to
     the path."""
-    import os
-
     former = os.environ.get(_ENV_FILES)
     os.environ[_ENV_FILES] = "".join(f"{file}\n" for file in files)
     try:
@@ -266,6 +266,7 @@ async def _as_planned(
     from cli.planfile import read
 
     request, base, services = read(file, scope)
+    note_attempt(request.spec.name)
     declared = Declared.of(request, services)
     if fetch:
         await fetch_images(client, question(request, base))
@@ -285,8 +286,6 @@ def load_manifest(
 ) -> "Loaded":
     """Read the manifest; prints all warnings, and notes that are new. *here*: relative paths are on
     the only node. Enables the profiles of *services*. Raises InvalidInput, NotFound."""
-    import os
-
     from orb import manifest
     from orb.manifest.files import pipes_kept
 
@@ -316,6 +315,7 @@ def load_manifest(
         names = (service_named(loaded, name) for name in services)
         if own := [each for name in names for each in loaded.profiles.get(name, ())]:
             loaded = load_enough((*(profiles or loaded.listed_profiles), *own))
+    note_attempt(loaded.app.name)
     asked_for = [each for each in loaded.notes if each not in loaded.defaults]
     for remark in (*loaded.warnings, *unread(loaded.app.name, asked_for)):
         note(str(remark))
@@ -331,6 +331,7 @@ async def report_and_wait(
 ) -> None:
     """Print the result of a change and wait for its release; without *seconds*, do not wait. With
     JSON or YAML, stdout only gets the final state of the releases, and the rest goes to stderr."""
+    note_attempt(made[0].app, made[0].release if made[0].changed else 0)
     outlast_readers()  # the release goes on, so the exit code must still be its result
     async with printing_releases(client, environment, made, output):
         with messages_to_stderr(output):

@@ -19,6 +19,7 @@ from cli.describe import describe
 from cli.dev import dev
 from cli.environment_commands import env, secret
 from cli.exec import exec_
+from cli.failed_applies import recording_apply
 from cli.forget import forget
 from cli.formatting import system_error
 from cli.get import events, get
@@ -146,7 +147,7 @@ class CommandGroup(click.Group):
 
     def invoke(self, ctx: click.Context) -> object:
         """Run the command."""
-        with _shown_errors(), self._naming_alternatives(ctx.meta[_TYPED]):
+        with recording_apply(ctx), _shown_errors(), self._naming_alternatives(ctx.meta[_TYPED]):
             try:
                 return super().invoke(ctx)
             except click.Abort as error:  # a question raises it for both Ctrl-C and Ctrl-D

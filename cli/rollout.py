@@ -144,7 +144,7 @@ def _change_rollout(
         if service and wish == "resume":
             _note_whole_resume(await _current(client, scope.environment, app), service)
         if expected is not None:
-            _check_expected(await _current(client, scope.environment, app), expected)
+            check_expected(await _current(client, scope.environment, app), expected)
         return await client.steer(scope.environment, app, wish, expected)
 
     applied = scope.run(work)
@@ -155,7 +155,7 @@ def _change_rollout(
     return applied
 
 
-def _check_expected(release: ReleaseView, expected: int) -> None:
+def check_expected(release: ReleaseView, expected: int) -> None:
     """Raises Conflict. The servers check that too, but a leader of 0.1 does not."""
     if release.number != expected:
         raise Conflict(

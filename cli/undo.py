@@ -1,6 +1,7 @@
 """`orbctl undo`: restores an app to an earlier release, and waits for it."""
 
 from contextlib import contextmanager, suppress
+from functools import partial
 from typing import TYPE_CHECKING, Final, cast
 
 import click
@@ -8,22 +9,24 @@ import click
 from cli.apply import release_option, report_and_wait
 from cli.apply_release import wait_for_paused_release
 from cli.completion import complete_name
+from cli.failed_applies import just_failed, place_of
 from cli.fetching import fetch_images, no_fetch_option
 from cli.formatting import plain
-from cli.naming import find_app, is_number, split_release
+from cli.naming import COUNT_MAX, find_app, is_number, split_release
 from cli.older_servers import changed_parts, is_outdated
 from cli.plan import show
 from cli.queries import Query, Unsupported
+from cli.rollout import check_expected
 from cli.scope import Scope, timeout_option, with_scope
 from cli.screen import note
-from cli.undo_questions import Target, ask_or_warn, target_of
+from cli.undo_questions import Target, ask_or_warn, refuse_after_failed_apply, target_of
 from orb.errors import Conflict, InvalidInput, NotFound, OrbError
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from cli.client import Client
-    from orb.cluster import ReleaseView
+    from orb.cluster import PlanView, ReleaseView
 
 NOT_YET: Final = "nothing is undone until the images are there, and Ctrl-C cancels the undo"
 
@@ -39,6 +42,13 @@ NOT_YET: Final = "nothing is undone until the images are there, and Ctrl-C cance
 @click.option("--plan", "only_plan", is_flag=True, help="Show the changes without making them.")
 @click.option(
     "--with-secrets", is_flag=True, help="Also restore the old content of stored secrets."
+)
+@click.option(
+    "--expect",
+    "expected",
+    type=click.IntRange(min=1, max=COUNT_MAX),
+    metavar="RELEASE",
+    help="Only if this is the current release, the one to undo.",
 )
 @click.option(
     "-y",
@@ -61,6 +71,7 @@ def undo(
     detach: bool,
     only_plan: bool,
     with_secrets: bool,
+    expected: int | None,
     yes: bool,
     no_fetch: bool,
     output: str,
@@ -77,28 +88,25 @@ def undo(
     `undo shop web` returns only the service web to its previous version, even if other services
     were released later; `undo shop web 3` returns it to release 3. The number of replicas stays.
     """
+    failed = just_failed()  # before any wait for servers
     names, number = _unambiguous_arguments(scope, words)
     environment = scope.environment
-
-    async def plan(client: "Client") -> None:
-        app, services = await _find_app_and_services(client, environment, names)
-        with _too_old_for(services):
-            found = await client.plan_undo(
-                environment, app, number, with_secrets=with_secrets, services=services
-            )
-        show(found, output)
-
     if only_plan:
-        scope.run(plan)
+        plan = partial(_plan, environment, names, number, with_secrets=with_secrets)
+        show(scope.run(plan), output)
         return
     target = scope.run(lambda client: _target(client, environment, names, number))
+    if expected is not None and target.current:
+        check_expected(target.current, expected)
+    elif number is None:
+        refuse_after_failed_apply(target, failed, place_of(scope))
     ask_or_warn(target, number, yes=yes, with_secrets=with_secrets)
 
     async def work(client: "Client") -> None:
         seconds = None if detach else timeout
         await wait_for_paused_release(client, environment, target.app, target.services, seconds)
         late = not no_fetch and await _fetch(client, scope, target, number, secrets=with_secrets)
-        seen = target.current.number if target.current and (number is None or late) else None
+        seen = target.current.number if target.current and (number is None or late) else expected
         with _too_old_for(target.services), _explain_overtaken(target):
             applied = await client.undo(
                 environment,
@@ -112,6 +120,22 @@ def undo(
         await report_and_wait(client, environment, [applied], seconds, output)
 
     scope.run(work)
+
+
+async def _plan(
+    environment: str,
+    names: tuple[str, ...],
+    number: int | None,
+    client: "Client",
+    *,
+    with_secrets: bool,
+) -> "PlanView":
+    """What the undo would change. Raises NotFound, InvalidInput."""
+    app, services = await _find_app_and_services(client, environment, names)
+    with _too_old_for(services):
+        return await client.plan_undo(
+            environment, app, number, with_secrets=with_secrets, services=services
+        )
 
 
 async def _target(

@@ -7,14 +7,17 @@ from typing import TYPE_CHECKING, Final, NamedTuple, cast
 from cli.apply_release import takes_steps
 from cli.formatting import listed
 from cli.formatting import now as time_now
-from cli.older_servers import changed_parts
-from cli.queries import Query
+from cli.older_servers import changed_parts, paused_by
+from cli.queries import Declined, Query
 from cli.scope import confirm
 from cli.screen import note
 from orb.errors import OrbError
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from cli.client import Client
+    from cli.failed_applies import Attempt
     from orb.cluster import EventView, ReleaseView
 
 JUST_MS: Final = 120_000
@@ -121,6 +124,27 @@ async def _has_just_returned(client: "Client", current: "ReleaseView") -> bool:
 
 def _is_new(view: "ReleaseView | EventView") -> bool:
     return abs(time_now() - view.time) < JUST_MS
+
+
+def refuse_after_failed_apply(target: Target, failed: "Iterable[Attempt]", place: str) -> None:
+    """Keep `apply || undo` from reverting a release that is not the failed one. Pipelines pass -y
+    by habit, so that does not count. Raises Declined."""
+    now = target.current
+    made = {one.release for one in failed if one.may_concern(place, target.app)}
+    if now is None or not made or now.number in made:
+        return
+    has_failed = now.status == "failed" or (now.status == "paused" and not paused_by(now))
+    if has_failed and not now.automatic:
+        return
+    why = (
+        f"Orb has already rolled {now.app} back to release {now.restores}"
+        if now.automatic
+        else f"release {now.number} of {now.app} may be a good one from before"
+    )
+    raise Declined(
+        f"nothing was undone: an `apply` has just failed, and {why}",
+        remedy=f"to undo release {now.number} anyway, add `--expect {now.number}`",
+    )
 
 
 def ask_or_warn(target: Target, number: int | None, *, yes: bool, with_secrets: bool) -> None:

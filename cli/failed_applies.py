@@ -1,0 +1,91 @@
+"""Tells `undo` that an `apply` of this user has just failed, as in `apply || undo`.
+
+The servers cannot: an `apply` with a wrong manifest or without a connection never reaches them.
+"""
+
+import json
+from contextlib import contextmanager, suppress
+from dataclasses import asdict, dataclass, replace
+from typing import TYPE_CHECKING, Final
+
+import click
+
+from cli.contexts import home
+from cli.formatting import now
+from cli.read_notes import write_json
+from cli.scope import SCOPE_OF_COMMAND, Scope
+from orb.errors import OrbError
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+FOLLOWS_WITHIN_MS: Final = 30_000
+"""An undo within this time is probably the next step of a script. A later one is somebody's
+decision, and may be urgent."""
+
+_FILE: Final = "failed-applies.json"
+_ATTEMPT: Final = "orb.attempt"
+"""The key of the attempt in the data of a command."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Attempt:
+    """An `apply`. What it has not found out before its failure is empty."""
+
+    place: str = ""
+    """The cluster and environment."""
+    app: str = ""
+    release: int = 0
+    """The release that it has made."""
+    ended: int = 0
+
+    def may_concern(self, place: str, app: str) -> bool:
+        """Whether it may have been meant for this app."""
+        return self.place in {"", place} and self.app in {"", app}
+
+
+def place_of(scope: Scope) -> str:
+    """The cluster and environment of a command. Raises OrbError."""
+    return f"{','.join(sorted(scope.context().servers))} {scope.environment}"
+
+
+def note_attempt(app: str, release: int = 0) -> None:
+    """Remember the app that this command changes, and the release once it has made one."""
+    if command := click.get_current_context(silent=True):
+        command.meta[_ATTEMPT] = Attempt(app=app, release=release)
+
+
+@contextmanager
+def recording_apply(root: click.Context) -> "Iterator[None]":
+    """Store the failure of an `apply` in this block, also that of a wrong option. A successful
+    change of the app deletes such records: an undo then refers to that change."""
+    try:
+        yield
+    except Exception as error:
+        if root.invoked_subcommand == "apply" and not isinstance(error, click.exceptions.Exit):
+            _store([*just_failed(), _attempt(root)])
+        raise
+    has_changed = root.meta.get(_ATTEMPT, Attempt()).release or root.invoked_subcommand == "apply"
+    if has_changed and (before := just_failed()):
+        done = _attempt(root)
+        _store([one for one in before if not one.may_concern(done.place, done.app)])
+
+
+def _attempt(root: click.Context) -> Attempt:
+    scope: Scope | None = root.meta.get(SCOPE_OF_COMMAND)
+    place = place_of(scope) if scope is not None and scope.uses_cluster else ""
+    known: Attempt = root.meta.get(_ATTEMPT, Attempt())
+    return replace(known, place=place, ended=now())
+
+
+def _store(attempts: list[Attempt]) -> None:
+    with suppress(OrbError, OSError):  # a pipeline may have no home
+        write_json(home() / _FILE, [asdict(one) for one in attempts])
+
+
+def just_failed() -> list[Attempt]:
+    """The attempts that have just failed; none if that cannot be read."""
+    with suppress(OrbError, OSError, ValueError, TypeError):
+        stored = (Attempt(**one) for one in json.loads((home() / _FILE).read_bytes()))
+        return [one for one in stored if abs(now() - one.ended) < FOLLOWS_WITHIN_MS]
+    return []

@@ -1,0 +1,99 @@
+"""`apply || undo` does not revert a good release, and a deliberate undo still works."""
+
+import json
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from cli.failed_applies import FOLLOWS_WITHIN_MS
+from tests.cli.conftest import Orbctl
+from tests.cli.fake_control import FakeCluster, a_release_view, a_service_view
+from tests.cli.test_rollout import undone
+
+MANIFEST = "application: shop\nimage: app:v1\nreplicas: 3\nport: 80\n"
+WRONG = ("apply", "-f", "missing.yaml")
+
+
+@pytest.fixture(autouse=True)
+def apps(cluster: FakeCluster, home: Path) -> None:
+    (home / "project" / "compose.yaml").write_text(MANIFEST)
+    cluster.services = [a_service_view(), replace(a_service_view(), app="blog")]
+    cluster.releases = [a_release_view(2), a_release_view(1, current=False)]
+
+
+@pytest.mark.parametrize("failing", [WRONG, ("up", "--typo"), ("apply", "no-such-service")])
+@pytest.mark.parametrize("words", [(), ("-y",), ("shop", "web")])
+def test_an_undo_after_an_apply_without_a_release_is_refused(
+    orbctl: Orbctl, cluster: FakeCluster, failing: tuple[str, ...], words: tuple[str, ...]
+) -> None:
+    assert orbctl(*failing).exit_code != 0
+    orbctl("plan")
+    result = orbctl("undo", "-d", *words)
+    assert (result.exit_code, undone(cluster)) == (1, [])
+    assert result.stderr == (
+        "error: nothing was undone: an `apply` has just failed, and release 2 of shop may be a "
+        "good one from before\n  → to undo release 2 anyway, add `--expect 2`\n"
+    )
+
+
+@pytest.mark.parametrize("is_rolled_back", [True, False])
+def test_the_release_of_the_apply_is_undone_unless_it_is_rolled_back(
+    orbctl: Orbctl, cluster: FakeCluster, *, is_rolled_back: bool
+) -> None:
+    cluster.releases = [a_release_view(2, status="rolling")]
+    assert orbctl("apply", "--timeout", "1s").exit_code == 3
+    if is_rolled_back:
+        cluster.releases = [a_release_view(3, restores=1, automatic=True)]
+    result = orbctl("undo", "-y", "-d")
+    assert (result.exit_code, len(undone(cluster))) == ((1, 0) if is_rolled_back else (0, 1))
+
+
+@pytest.mark.parametrize(
+    ("before", "words"),
+    [
+        ([WRONG], ("shop", "1")),
+        ([WRONG], ("--expect", "2")),
+        ([(*WRONG, "-e", "staging")], ()),
+        ([("apply", "no-such-service")], ("blog",)),
+        ([("apply", "--help")], ()),
+        ([("plan", "-f", "missing.yaml")], ()),
+        ([WRONG, ("apply", "-d")], ()),
+        ([WRONG, ("scale", "shop.web=2", "-d")], ()),
+    ],
+)
+def test_other_undos_are_made(
+    orbctl: Orbctl, cluster: FakeCluster, before: list[tuple[str, ...]], words: tuple[str, ...]
+) -> None:
+    for command in before:
+        orbctl(*command)
+    assert (orbctl("undo", "-d", *words).exit_code, len(undone(cluster))) == (0, 1)
+
+
+def test_a_failed_release_is_undone_also_after_a_repeated_apply(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    cluster.releases = [a_release_view(2, status="failed")]
+    orbctl(*WRONG)
+    assert orbctl("undo", "-d").exit_code == 0
+
+
+@pytest.mark.parametrize("age", [FOLLOWS_WITHIN_MS, -3_600_000, None])
+def test_an_old_or_damaged_record_does_not_count(
+    orbctl: Orbctl, home: Path, age: int | None
+) -> None:
+    orbctl(*WRONG)
+    path = home / "config" / "orb" / "failed-applies.json"
+    (record,) = json.loads(path.read_text())
+    path.write_text(json.dumps([record | {"ended": age and record["ended"] - age}]))
+    assert orbctl("undo", "-d").exit_code == 0
+
+
+@pytest.mark.parametrize("words", [(), ("shop", "1")])
+def test_only_the_expected_release_is_undone(
+    orbctl: Orbctl, cluster: FakeCluster, words: tuple[str, ...]
+) -> None:
+    refused = orbctl("undo", *words, "-y", "-d", "--expect", "1")
+    assert (refused.exit_code, undone(cluster)) == (1, [])
+    assert orbctl("undo", *words, "-d", "--expect", "2").exit_code == 0
+    assert [one.expected_release for one in cluster.asked("Undo")] == [2]
