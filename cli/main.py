@@ -103,8 +103,7 @@ class CommandGroup(click.Group):
     ) -> click.Context:
         """Parse the options before the command, of which some print and end the program."""
         typed = tuple(args)  # click consumes them
-        # Suggestions keep their variables in a context, and the real one does not exist yet.
-        with click.Context(self), _shown_errors(), self._naming_alternatives(typed):
+        with _shown_errors(), self._naming_alternatives(typed):
             made = super().make_context(info_name, args, parent, **extra)
         made.meta[_TYPED] = typed
         return made
@@ -158,11 +157,12 @@ class CommandGroup(click.Group):
 
 def _repeated(remedy: str, typed: Sequence[str]) -> str:
     """The remedy for a command line that cannot be parsed, with its cluster and environment."""
-    with contextlib.suppress(InvalidInput):  # the variables are not set, or name no cluster
-        found = from_environment(os.environ)
-        if has_contexts():
-            suggest_variables(found.servers, found.certificates)
-    return as_typed(remedy, typed)
+    with click.Context(click.Command(None)):  # keeps the variables from the error's message
+        with contextlib.suppress(InvalidInput):  # they are not set, or name no cluster
+            found = from_environment(os.environ)
+            if has_contexts():
+                suggest_variables(found.servers, found.certificates)
+        return as_typed(remedy, typed)
 
 
 @contextlib.contextmanager

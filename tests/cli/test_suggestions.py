@@ -176,7 +176,8 @@ def test_the_variables_are_named_for_a_command_line_that_is_not_parsed(
 ) -> None:
     save(Context(name="prod", servers=("localhost:1",), certificates=Path("/prod")))
     variables = " ".join(f"{name}={os.environ[name]}" for name in ("ORB_SERVERS", "ORB_CERTS"))
-    remedy = orbctl(*typed.split()).stderr.splitlines()[1]
+    message, remedy = orbctl(*typed.split()).stderr.splitlines()
+    assert "ORB_" not in message
     assert re.findall("`([^`]*)`", remedy) == [meant.format(variables)]
 
 
