@@ -11,7 +11,7 @@ from controlplane.reconcilers.survey import Survey
 from controlplane.state import certificates as kept
 from controlplane.state.own_commands import MarkCertificates
 from controlplane.state.tables import State
-from orb.certificates import OWN, Certificate
+from orb.certificates import OWN, Certificate, is_trusted
 from orb.ids import Millis
 
 
@@ -47,9 +47,11 @@ def certificates(survey: Survey) -> Iterator[MarkCertificates]:
     wanted = [host for host in asked_for if _must_mark(state.certificates.get(host))]
     unwanted, forget = [], []
     for host, one in state.certificates.items():
-        if host in asked_for:
+        if _is_worse_than_secret(state, one, now):
+            forget.append(host)
+        elif host in asked_for:
             continue
-        if one.unwanted_since is None:
+        elif one.unwanted_since is None:
             unwanted.append(host)
         elif now - one.unwanted_since >= kept.KEPT_MS:
             forget.append(host)
@@ -93,6 +95,13 @@ def own_since(state: State, host: str) -> Millis:
     """The start of the host's certificate, if the cluster's own CA has signed it; else 0."""
     one = state.certificates.get(host)
     return one.span.not_before if one is not None and one.source == OWN else Millis(0)
+
+
+def _is_worse_than_secret(state: State, one: Certificate, now: Millis) -> bool:
+    """Whether browsers reject a certificate whose place a secret has taken. After a change to
+    `auto`, nodes would show it at once, and not that of the secret until there is a new one."""
+    is_rejected = not is_trusted(one.source) or now >= one.span.not_after
+    return bool(one.digest) and is_rejected and kept.may_forget_early(state, one.host)
 
 
 def _must_mark(one: Certificate | None) -> bool:

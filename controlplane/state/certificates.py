@@ -62,6 +62,8 @@ RETURNS_RULES: Final = 3
 """Since these rules, the first change of directory in a day can be taken back at once."""
 FORMER_END_RULES: Final = 3
 """Since these rules, a renewed authority has the end of its former certificate."""
+NAMED_FORGETS_RULES: Final = 3
+"""Since these rules, a certificate can be forgotten at once while a secret takes its place."""
 LIKELY_BYTES: Final = 8_192
 """The typical maximum size of a public chain with its key."""
 
@@ -102,6 +104,11 @@ def is_named(state: State, host: str) -> bool:
         for key in state.hosted.get(host, ())
         for one in state.services[key].spec.ingress
     )
+
+
+def may_forget_early(state: State, host: str) -> bool:
+    """Whether the host's certificate can be forgotten although it is wanted, or was of late."""
+    return state.rules >= NAMED_FORGETS_RULES and is_named(state, host)
 
 
 def source_of(state: State, host: str) -> str:
@@ -160,11 +167,12 @@ def digest_for(state: State, host: str) -> str:
 
 
 def thumbprint_for(state: State, host: str) -> str:
-    """The account thumbprint with which nodes answer challenges for the host; else empty."""
+    """The account thumbprint with which nodes answer challenges for the host; else empty. Those of
+    a host with a secret are for the program that renews it, such as certbot."""
     account = state.account
     if account is None or account.directory != state.issuer or not can_acme(host):
         return ""
-    return account.thumbprint
+    return "" if is_named(state, host) else account.thumbprint
 
 
 def hosts_in(state: State, app: AppKey) -> dict[str, None]:
@@ -222,9 +230,12 @@ def _mark(state: State, stamp: Stamp, command: MarkCertificates) -> Answer:
             changed += 1
     for host in command.forget:
         one = state.certificates.get(host)
-        if one is not None and one.unwanted_since is not None and not is_wanted(state, host):
+        if one is None:
+            continue
+        is_replaced = may_forget_early(state, host)
+        if is_replaced or (one.unwanted_since is not None and not is_wanted(state, host)):
             blobs.drop_certificate(state, one)
-            if one.digest:
+            if one.digest and not is_replaced:
                 what = f"the certificate of {host} is forgotten: nothing has asked for it for long"
                 events.record(state, stamp, "certificate.forgotten", what)
             changed += 1

@@ -218,7 +218,7 @@ class MarkCertificates:
     unwanted: tuple[str, ...] = ()
     """Hosts that no longer need one."""
     forget: tuple[str, ...] = ()
-    """Hosts that have not needed one for long enough."""
+    """Hosts that have not needed one for long enough, or where a secret has taken its place."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

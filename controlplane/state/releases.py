@@ -7,7 +7,6 @@ from typing import Final, NamedTuple
 from controlplane.state import (
     blobs,
     certificate_notes,
-    certificates,
     claims,
     counts,
     diffs,
@@ -134,12 +133,12 @@ def release(
     )
     blobs.put_release(state, made)
     _forget_old(state, key)
-    had, hosts = claims.chosen_in(state, key), certificates.hosts_in(state, key)
+    had, hosts = claims.chosen_in(state, key), certificate_notes.signed_for(state, key)
     copies = tuple(new_folders.of_renamed(state, key, spec))
     _take_effect(state, stamp, made, origin, going)
     replicas.forgive_for_retry(state, before, made)
     _announce(state, stamp, made)
-    signed = certificate_notes.told(state, hosts, certificates.hosts_in(state, key))
+    signed = certificate_notes.told(state, hosts, certificate_notes.signed_for(state, key))
     notes = (*_chosen(state, key, had), *signed, *scaling.about_replicas(state, made, earlier))
     warnings = redeclared.told(state, made, earlier)
     return Applied(number=number, details=(*lines, *notes, *warnings, *copies))

@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+import pytest
+
 from controlplane.reconcilers.certificates import (
     NeedAccount,
     NeedAuthority,
@@ -187,3 +189,30 @@ def test_the_most_urgent_comes_first() -> None:
     state = a_state(HAD, soon, Certificate(host="c.example.com"))
     found = [one.host for one in needs(state, after(80)) if isinstance(one, NeedCertificate)]
     assert found == ["c.example.com", "b.example.com", HOST]
+
+
+@pytest.mark.parametrize(
+    ("source", "days", "rules", "is_forgotten"),
+    [
+        ("", 0, 3, True),
+        (STAGING, 0, 3, True),
+        (DIRECTORY, 90, 3, True),
+        (DIRECTORY, 89, 3, False),
+        (STAGING, 0, 2, False),
+    ],
+)
+def test_a_certificate_that_browsers_reject_does_not_outlast_a_secret(
+    source: str, days: int, rules: int, *, is_forgotten: bool
+) -> None:
+    state = a_state(replace(HAD, source=source), tls="cert")
+    state.rules = rules
+    forgets = MarkCertificates(forget=(HOST,))
+    assert marks(state, after(days)) == [
+        forgets if is_forgotten else MarkCertificates(unwanted=(HOST,))
+    ]
+    (service,) = state.services.values()
+    both = (*service.spec.ingress, Ingress(host=HOST, path="/blog"))
+    state.services[service.key] = replace(service, spec=replace(service.spec, ingress=both))
+    assert marks(state, after(days)) == [forgets] * is_forgotten
+    state.certificates[HOST] = Certificate(host=HOST)
+    assert marks(state, after(days)) == []

@@ -26,7 +26,7 @@ from controlplane.state.own_commands import (
 )
 from controlplane.state.tables import BLOBS_BYTES_MAX, State
 from orb.certificates import DAY_MS, Account, Authority, Certificate, Span
-from orb.contents import CONTENT_BYTES_MAX, digest_of
+from orb.contents import CONTENT_BYTES_MAX, SecretSpec, digest_of
 from orb.ids import AppKey, Millis, ServiceKey
 from orb.spec import AppSpec
 from orb.traffic import TLS_AUTO, TLS_OFF, Ingress
@@ -349,3 +349,43 @@ def test_apps_that_fill_the_store_leave_room_for_a_new_certificate() -> None:
     assert certificates.lacks_room(state, HOST) is None
     put = PutCertificate(host=HOST, source="", pem=b"1" * 5_000, span=SPAN)
     assert do(state, put) == Applied(number=1)
+
+
+def with_a_secret() -> ApplyApp:
+    """HOST gets a secret by one rule, and has another with `auto`."""
+    rules = (Ingress(host=HOST, tls="cert"), Ingress(host=HOST, path="/blog"))
+    spec = an_app_spec(replace(a_service_spec(), ingress=rules))
+    secret = SecretSpec(name="cert", digest=digest_of(b"mine"))
+    spec = replace(spec, secrets=(secret,))
+    return ApplyApp(environment="default", spec=spec, contents=(b"mine",))
+
+
+@pytest.mark.parametrize(("rules", "left"), [(2, [HOST]), (3, [])])
+def test_a_wanted_certificate_is_forgotten_only_while_a_secret_has_its_place(
+    rules: int, left: list[str]
+) -> None:
+    state = a_state(HOST)
+    state.rules = rules
+    do(state, PutCertificate(host=HOST, source="", pem=b"own", span=SPAN))
+    assert do(state, MarkCertificates(forget=(HOST,))) == Applied(number=0, changed=False)
+    do(state, with_a_secret())
+    do(state, MarkCertificates(forget=(HOST,)))
+    assert list(state.certificates) == left
+
+
+def test_nodes_pass_on_the_challenges_of_a_host_with_a_secret() -> None:
+    state = a_state(HOST)
+    do(state, SetIssuer(directory=DIRECTORY))
+    do(state, PutAccount(directory=DIRECTORY, url="https://u", key=b"key", thumbprint="t"))
+    assert certificates.thumbprint_for(state, HOST) == "t"
+    do(state, with_a_secret())
+    assert certificates.thumbprint_for(state, HOST) == ""
+
+
+def test_an_apply_says_that_staging_takes_the_place_of_a_secret() -> None:
+    state, staging = State(), "https://acme-staging.example.org/directory"
+    do(state, SetIssuer(directory=staging))
+    do(state, with_a_secret())
+    answer = do(state, ApplyApp(environment="default", spec=shop(HOST)))
+    assert isinstance(answer, Applied)
+    assert answer.details[-1] == f"{HOST}: certificate by {staging}; {certificate_notes.STAGING}"
