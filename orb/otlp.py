@@ -8,12 +8,11 @@ accepts. OpenTelemetry is imported only when a collector is used.
 import asyncio
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
-from urllib.parse import urlsplit
 
 from orb.errors import InvalidInput, Unavailable
 from orb.ids import Millis
 from orb.metric_tables import Distribution, Family, Kind, Table, Value
-from orb.otlp_settings import Signal, headers, tls_files
+from orb.otlp_settings import Signal, has_tls, headers, place_of, tls_files
 
 if TYPE_CHECKING:
     import grpc
@@ -99,7 +98,7 @@ def connect(endpoint: str) -> Collector:
 class _Connected:
     def __init__(self, endpoint: str) -> None:
         self.waited_s = 0.0
-        self._place = urlsplit(endpoint if "://" in endpoint else f"http://{endpoint}")
+        self._place, self._has_tls = place_of(endpoint), has_tls(endpoint)
         self._channels: dict[Signal, grpc.aio.Channel] = {}
 
     async def metrics(
@@ -145,7 +144,7 @@ class _Connected:
     def _open(self, signal: Signal) -> "grpc.aio.Channel":
         import grpc
 
-        if self._place.scheme != "https":
+        if not self._has_tls:
             return grpc.aio.insecure_channel(self._place.netloc, options=_OPTIONS)
         try:
             tls = grpc.ssl_channel_credentials(*tls_files(signal))

@@ -4,12 +4,22 @@ import os
 import re
 from pathlib import Path
 from typing import Final, Literal
-from urllib.parse import unquote
+from urllib.parse import SplitResult, unquote, urlsplit
 
 Signal = Literal["TRACES", "METRICS", "LOGS"]
 
 _HEADER_NAME: Final = re.compile(r"[0-9a-z_.-]+(?<!-bin)")
 _HEADER_VALUE: Final = re.compile(r"[ -~]*")
+
+
+def place_of(endpoint: str) -> SplitResult:
+    """The parts of the option `otlp-endpoint`. Raises ValueError."""
+    return urlsplit(endpoint if "://" in endpoint else f"http://{endpoint}")
+
+
+def has_tls(endpoint: str) -> bool:
+    """Whether the scheme asks for TLS, by the same rule as in OpenTelemetry's exporters."""
+    return place_of(endpoint).scheme in {"https", "grpcs", "tls"}
 
 
 def setting(signal: Signal, name: str) -> str:

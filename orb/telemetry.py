@@ -7,15 +7,16 @@ a W3C traceparent. The metrics can also be read locally: `instruments`.
 
 import re
 import threading
+import traceback
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Final, Protocol
-from urllib.parse import urlsplit
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from orb.errors import InvalidInput
 from orb.metric_tables import ONE, Distribution, Family, Kind, Table
-from orb.otlp_settings import setting
+from orb.otlp_settings import Signal, has_tls, headers, place_of, setting, tls_files
+from orb.passwords import discreet
 
 if TYPE_CHECKING:
     from opentelemetry.context import Context
@@ -65,9 +66,26 @@ def span(name: str, parent: str = "", **attributes: str | float | bool) -> Itera
         yield _Untraced(parent)
         return
     with tracer.start_as_current_span(
-        name, context=_context(parent), attributes=dict(attributes)
+        name,
+        context=_context(parent),
+        attributes=dict(attributes),
+        record_exception=False,
+        set_status_on_exception=False,
     ) as started:
-        yield _Traced(started)
+        try:
+            yield _Traced(started)
+        except Exception as error:
+            _note_failure(started, error)
+            raise
+
+
+def _note_failure(started: "OtelSpan", error: Exception) -> None:
+    """As OpenTelemetry does, but without passwords: an error may quote a command or its output."""
+    from opentelemetry.trace import StatusCode
+
+    message, stack = discreet(str(error)), discreet("".join(traceback.format_exception(error)))
+    started.record_exception(error, {"exception.message": message, "exception.stacktrace": stack})
+    started.set_status(StatusCode.ERROR, f"{type(error).__name__}: {message}")
 
 
 def record_span(
@@ -171,7 +189,7 @@ def start(service: str, instance: str, endpoint: str) -> "Telemetry":
     if not endpoint:
         return Telemetry(None, None)
     try:
-        urlsplit(endpoint if "://" in endpoint else f"http://{endpoint}")
+        place_of(endpoint)
     except ValueError as error:
         raise InvalidInput(
             f"`otlp-endpoint` is no address: {error}", remedy="write it as http://collector:4317"
@@ -193,25 +211,31 @@ def _start(service: str, instance: str, endpoint: str) -> "Telemetry":
             "`otlp-endpoint` is set, but the OTLP exporter is not installed",
             remedy="install `orb[otlp]`, or leave the option out",
         ) from error
-    from grpc import Compression
     from opentelemetry.sdk.metrics.export import PeriodicExportingMetricReader
     from opentelemetry.sdk.trace.export import BatchSpanProcessor
 
-    insecure = not endpoint.startswith("https://")
-    # The exporters themselves would fail at other values, even at the standard's `none`.
-    of_spans, of_metrics = (
-        Compression.Gzip if value.strip().lower() == "gzip" else Compression.NoCompression
-        for value in (setting("TRACES", "COMPRESSION"), setting("METRICS", "COMPRESSION"))
-    )
-    spans = OTLPSpanExporter(
-        endpoint=endpoint, insecure=insecure, timeout=EXPORT_TIMEOUT_S, compression=of_spans
-    )
-    metrics = OTLPMetricExporter(
-        endpoint=endpoint, insecure=insecure, timeout=EXPORT_TIMEOUT_S, compression=of_metrics
-    )
+    spans = OTLPSpanExporter(**_connection(endpoint, "TRACES"))
+    metrics = OTLPMetricExporter(**_connection(endpoint, "METRICS"))
     processor = BatchSpanProcessor(spans, max_queue_size=SPANS_WAITING_MAX)
     reader = PeriodicExportingMetricReader(metrics, export_interval_millis=METRICS_EVERY_MS)
     return start_with(service, instance, processor, reader)
+
+
+def _connection(endpoint: str, signal: Signal) -> dict[str, Any]:
+    """The arguments of an exporter. It would read the variables otherwise than `orb.otlp`: it fails
+    at the compression `none`, and ignores a client's certificate without a private authority."""
+    from grpc import Compression, ssl_channel_credentials
+
+    is_gzip = setting(signal, "COMPRESSION").strip().lower() == "gzip"
+    tls = ssl_channel_credentials(*tls_files(signal)) if has_tls(endpoint) else None
+    return {
+        "endpoint": endpoint,
+        "insecure": tls is None,
+        "credentials": tls,
+        "headers": headers(signal),
+        "timeout": EXPORT_TIMEOUT_S,
+        "compression": Compression.Gzip if is_gzip else Compression.NoCompression,
+    }
 
 
 def start_with(

@@ -15,6 +15,7 @@ from orb.ids import Millis
 from orb.otlp import Written, connect
 from orb.otlp_settings import tls_files
 from orb.tls import Authority, Identity
+from tests.cluster.harness import patiently
 from tests.receiver import Receiver, receiving
 
 PREFIX = "OTEL_EXPORTER_OTLP_"
@@ -84,3 +85,47 @@ def test_a_missing_file_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch
     monkeypatch.setenv(f"{PREFIX}CERTIFICATE", str(tmp_path / "missing.pem"))
     with pytest.raises(InvalidInput, match=r"OpenTelemetry cannot start: .*missing\.pem"):
         telemetry.start("orb-server", "s1", "https://127.0.0.1:1")
+
+
+SENDS_BOTH_WAYS = """
+import asyncio, sys
+from orb import otlp, telemetry
+async def main():
+    await otlp.connect(sys.argv[1]).metrics({}, [], 1, 2)
+running = telemetry.start("s", "i", sys.argv[1])
+telemetry.Counter("a", "1", "").add()
+asyncio.run(main())
+running.close()
+sys.stdin.read()
+"""
+
+
+@pytest.mark.parametrize("scheme", ["https", "grpcs"])
+async def test_all_data_has_the_same_client_certificate_and_headers(
+    scheme: str, tmp_path: Path
+) -> None:
+    files = Authority.create("c").issue(Identity("server", "s1"), tmp_path, ["127.0.0.1"])
+    pair = (files.key.read_bytes(), files.certificate.read_bytes())
+    tls = grpc.ssl_server_credentials([pair], files.ca.read_bytes(), require_client_auth=True)
+    variables = {
+        **os.environ,
+        "GRPC_DEFAULT_SSL_ROOTS_FILE_PATH": str(files.ca),  # as if it were a public authority
+        f"{PREFIX}CLIENT_KEY": str(files.key),
+        f"{PREFIX}CLIENT_CERTIFICATE": str(files.certificate),
+        f"{PREFIX}HEADERS": "x-key=a;b",
+    }
+    async with receiving(tls=tls) as receiver:
+        words = ("-c", SENDS_BOTH_WAYS, receiver.address.replace("https", scheme))
+        sender = await asyncio.create_subprocess_exec(
+            sys.executable, *words, env=variables, stdin=subprocess.PIPE
+        )
+
+        async def both() -> bool:
+            return len(receiver.headers) >= 2
+
+        try:
+            await patiently(both, 30)
+        finally:
+            sender.kill()
+            await sender.wait()
+    assert receiver.headers[:2] == [{"x-key": "a;b"}] * 2

@@ -102,3 +102,16 @@ def test_a_dead_collector_delays_no_end_and_floods_no_log() -> None:
 def test_an_endpoint_that_is_no_address_is_refused(endpoint: str) -> None:
     with pytest.raises(InvalidInput, match="`otlp-endpoint` is no address"):
         telemetry.start("orb-server", "s1", endpoint)
+
+
+def test_a_failed_span_has_its_error_without_passwords() -> None:
+    spans, password = InMemorySpanExporter(), "s3cret"
+    running = telemetry.start_with("t", "t1", SimpleSpanProcessor(spans), InMemoryMetricReader())
+    cause = OSError(f"migrate --password={password}")
+    with pytest.raises(ValueError, match=password), telemetry.span("agent.start"):
+        raise ValueError(f"no answer of redis://u:{password}@db") from cause
+    running.close()
+    (span,) = spans.get_finished_spans()
+    assert span.status.description == "ValueError: no answer of redis://u:***@db"
+    assert [event.name for event in span.events] == ["exception"]
+    assert password not in span.to_json()
