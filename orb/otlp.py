@@ -100,6 +100,8 @@ class _Connected:
         self.waited_s = 0.0
         self._place, self._has_tls = place_of(endpoint), has_tls(endpoint)
         self._channels: dict[Signal, grpc.aio.Channel] = {}
+        self._taken: set[Signal] = set()
+        """The kinds of data that the collector has accepted before."""
 
     async def metrics(
         self, source: Attributes, tables: Iterable[Table], since: Millis, now: Millis
@@ -163,7 +165,7 @@ class _Connected:
         loop = asyncio.get_running_loop()
         began = loop.time()
         try:
-            return (await send(request, timeout=SEND_S, metadata=headers(signal))).partial_success
+            answer = await send(request, timeout=SEND_S, metadata=headers(signal))
         except grpc.aio.AioRpcError as error:
             code = error.code().name
             if (
@@ -179,10 +181,14 @@ class _Connected:
                 "INTERNAL": Failed,
             }
             kind = InvalidInput if code in FINAL else passing.get(code, Unavailable)
+            if code == "UNIMPLEMENTED" and signal in self._taken:
+                kind = Failed  # status 404 of a proxy such as Traefik, while the collector restarts
             why = f"the OpenTelemetry collector answers {code}: {error.details()}"
             raise kind(why) from None
         finally:
             self.waited_s += loop.time() - began
+        self._taken.add(signal)
+        return answer.partial_success
 
 
 def requests(

@@ -12,7 +12,7 @@ from orb.clock import SystemClock
 from orb.errors import InvalidInput, Unavailable
 from orb.ids import Millis
 from orb.metric_tables import Distribution, Family, Kind, Table
-from orb.otlp import POINTS_MAX, PartlyRejected, Written, connect
+from orb.otlp import POINTS_MAX, Failed, PartlyRejected, Written, connect
 from tests.receiver import Receiver, pairs, receiving
 from tests.serving import Serving, serve, until
 from tests.virtual_time import LoopClock, run
@@ -172,6 +172,19 @@ def test_only_a_connection_without_an_answer_is_replaced(
             return receiver
 
     assert len(set(asyncio.run(story()).peers[1:])) == connections
+
+
+async def test_lines_are_unimplemented_for_good_only_if_the_collector_never_took_any() -> None:
+    async with receiving() as receiver:
+        collector = connect(receiver.address)
+        await collector.metrics({}, [], Millis(1), Millis(2))
+        for wanted in (InvalidInput, Failed):
+            receiver.fails = grpc.StatusCode.UNIMPLEMENTED
+            with pytest.raises(wanted):
+                await collector.logs([])
+            receiver.fails = None
+            await collector.logs([])
+        await collector.close()
 
 
 def test_a_partial_success_is_an_error_but_holds_back_no_other_message() -> None:
