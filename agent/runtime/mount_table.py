@@ -23,13 +23,15 @@ class MountEntry(NamedTuple):
     """Those of the file system, not of this mount of it: `rw,errors=remount-ro`."""
     flags: str = ""
     """Those of this mount: `ro,relatime`."""
+    folder: str = "/"
+    """What a bind has mounted, as a path within its file system."""
 
 
-def mount_table(proc: Path = Path("/proc")) -> str:
-    """The table of this process; empty without `/proc`. Paths may have any bytes, not only
+def mount_table(proc: Path = Path("/proc"), process: str = "self") -> str:
+    """The table of a process; empty without `/proc`. Paths may have any bytes, not only
     UTF-8."""
     try:
-        return (proc / "self/mountinfo").read_text("utf-8", errors="surrogateescape")
+        return (proc / process / "mountinfo").read_text("utf-8", errors="surrogateescape")
     except OSError:
         return ""
 
@@ -40,5 +42,5 @@ def mount_entries(table: str) -> Iterator[MountEntry]:
         mount, _, system = line.partition(" - ")
         if system:
             words, (kind, source, *options) = mount.split(" "), system.split(" ")
-            point = _OCTAL.sub(lambda code: chr(int(code[1], 8)), words[4])
-            yield MountEntry(point, words[2], kind, source, " ".join(options), words[5])
+            folder, point = (_OCTAL.sub(lambda code: chr(int(code[1], 8)), x) for x in words[3:5])
+            yield MountEntry(point, words[2], kind, source, " ".join(options), words[5], folder)

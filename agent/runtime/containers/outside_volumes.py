@@ -3,15 +3,12 @@
 A service that names such a volume must start here: any other node would create it empty.
 """
 
-import asyncio
 import os
 import re
 from collections.abc import Iterable
 from typing import Final
 
 from agent.runtime.containers.body import LABEL_OWNER
-from agent.runtime.containers.engine import Engine
-from agent.runtime.containers.volume_list import all_volumes
 from agent.runtime.containers.volume_places import Volume, is_stored_by_engine
 
 _OF_PROJECTS: Final = frozenset({"com.docker.compose.volume", "com.docker.stack.namespace"})
@@ -19,14 +16,9 @@ _OF_PROJECTS: Final = frozenset({"com.docker.compose.volume", "com.docker.stack.
 _ANONYMOUS: Final = re.compile(r"[0-9a-f]{64}")
 
 
-async def outside_volumes(engine: Engine) -> tuple[str, ...]:
-    """Their names, those of projects first. Raises RuntimeFailure."""
-    return await asyncio.to_thread(with_data, await all_volumes(engine))
-
-
 def with_data(listed: Iterable[Volume]) -> tuple[str, ...]:
-    """The same among listed volumes. Those of plugins and with options are left out: their data may
-    be on all nodes, or on a disk that does not answer."""
+    """Their names, those of projects first. Those of plugins and with options are left out: their
+    data may be on all nodes, or on a disk that does not answer."""
     found = [one for one in listed if _is_outside(one) and _has_files(one)]
     found.sort(key=lambda one: (not _is_of_project(one), one["Name"]))
     return tuple(one["Name"] for one in found)

@@ -48,7 +48,8 @@ from agent.runtime.containers.observed import running_as_listed, seen_of
 from agent.runtime.containers.open_ports import Openings
 from agent.runtime.containers.other_firewalls import OtherFirewalls
 from agent.runtime.containers.other_writers import OtherWriters
-from agent.runtime.containers.outside_volumes import outside_volumes
+from agent.runtime.containers.outdated_copies import OutdatedCopies
+from agent.runtime.containers.outside_volumes import with_data
 from agent.runtime.containers.past_the_node import DefaultRoutes
 from agent.runtime.containers.pauses import pauses_of
 from agent.runtime.containers.postgres_conflicts import PostgresConflicts
@@ -61,6 +62,7 @@ from agent.runtime.containers.taken_ports import Adjust, past_taken_ports
 from agent.runtime.containers.task_slice import define_slice, in_slice
 from agent.runtime.containers.tasks import ENDED, Callers, TaskContainers, asking
 from agent.runtime.containers.unconnected_networks import UnconnectedNetworks
+from agent.runtime.containers.volume_list import all_volumes
 from agent.runtime.containers.volume_turns import VolumeTurns
 from agent.runtime.containers.volumes import Volumes
 from agent.runtime.docker_endpoints import networks_of
@@ -104,7 +106,7 @@ class DockerRuntime:
         self._images = Images(self._engine)
         self.images: ImageStore = self._images
         book = places.volumes if places else None
-        self._volumes = Volumes(self._engine, owner, book)
+        self._volumes, self._copies = Volumes(self._engine, owner, book), OutdatedCopies()
         self._creations = Creations(self._engine, owner, self._images, book)
         self._turns = VolumeTurns(owner)
         self._reach, self._writers = HiddenReach(), OtherWriters(self._engine, owner, self._images)
@@ -125,12 +127,15 @@ class DockerRuntime:
         """A problem of this machine although the engine answers; empty if there is none."""
         rules, wider = (self._rules.trouble, self._rules.wider) if self._rules else ("", "")
         worst = self._volumes.trouble or rules or self._former.trouble or self._differing
-        return "; also, ".join(filter(None, (self._conflicts.trouble, self._pauses, worst, wider)))
+        dangers = (self._conflicts.trouble, self._copies.trouble)
+        return "; also, ".join(filter(None, (*dangers, self._pauses, worst, wider)))
 
     async def facts(self) -> tuple[str, Sequence[str]]:
         """The Engine's version, and the tracked volumes on it."""
         version = await self._engine.version()
-        self.outside_volumes = await outside_volumes(self._engine)
+        listed = await all_volumes(self._engine)
+        self.outside_volumes = await asyncio.to_thread(with_data, listed)
+        await self._copies.check(listed, self._shown)
         return version, await self._volumes.here()
 
     async def prepare(self, assignment: Assignment) -> None:
@@ -228,6 +233,7 @@ class DockerRuntime:
         self._images.keep(container["ImageID"] for container in found.values())
         self._former.keep(known)
         self._ends.keep(known)
+        self._copies.keep(found.values())
         split = await split_of(self._engine, self._owner, found.values())
         self._differing = split or trouble_of(found.values())
         zones = self._networks.zones
