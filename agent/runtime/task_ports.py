@@ -9,7 +9,7 @@ import asyncio
 import contextlib
 import shutil
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
-from ipaddress import IPv4Network, IPv6Network, collapse_addresses, ip_network
+from ipaddress import IPv4Network, IPv6Network, collapse_addresses, ip_address, ip_network
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -23,11 +23,15 @@ from orb.clock import Clock
 from orb.concurrency import run_until_set
 from orb.errors import InvalidInput
 from orb.logs import Logger
+from orb.spec import Port, PublishMode
 from orb.v1 import agent_pb2 as pb
 from orb.work import BoundPort
 
 FILE: Final = "task-ports.json"
 """In the folder of the agent. The next one may not reach the servers, or inspect all containers."""
+LABEL_HOST_PORTS: Final = "orb.host-ports"
+"""The ports of a container with `mode: host`. Its bindings do not tell: the agent may have named
+the number of another port, and left that of such a port to the engine."""
 CHECK_SECONDS: Final = 5.0
 """How often the table is looked for: a reload of nftables deletes it."""
 NFT_SECONDS: Final = 10.0
@@ -48,6 +52,24 @@ class Closed(NamedTuple):
     address: str
     protocol: str
     port: int
+
+
+class _HostPort(NamedTuple):
+    """A port with `mode: host`. An empty address and the number 0 stand for any."""
+
+    address: str
+    protocol: str
+    published: int
+    target: int
+
+    def is_at(self, port: BoundPort) -> bool:
+        """Whether *port* is a place of this one."""
+        asked = ip_address(self.address if is_ip(self.address) else "::")
+        return (
+            (self.protocol, self.target) == (port.protocol, port.container)
+            and self.published in {0, port.host}
+            and (asked.is_unspecified or asked == ip_address(port.address))
+        )
 
 
 class _Known(msgspec.Struct):
@@ -210,16 +232,42 @@ class TaskPorts:
                 self._file.unlink()
 
 
+def host_ports_label(ports: Iterable[Port]) -> str:
+    """The value of LABEL_HOST_PORTS for a task with these ports."""
+    found = [
+        _HostPort(port.host_ip, port.protocol.name.lower(), port.published, port.target)
+        for port in ports
+        if port.mode is PublishMode.HOST and port.published is not None
+    ]
+    return msgspec.json.encode(found).decode()
+
+
 def chosen_ports(inspected: Mapping[str, Any], ports: Iterable[BoundPort]) -> Iterator[Closed]:
-    """Those *ports* of a container whose number is not from the manifest."""
-    settings = inspected["HostConfig"]
-    if not inspected["State"]["Running"] or settings["NetworkMode"].startswith("container:"):
+    """Those *ports* of a container that the manifest does not publish."""
+    mode = inspected["HostConfig"]["NetworkMode"]
+    if not inspected["State"]["Running"] or mode == "host" or mode.startswith("container:"):
         return
-    asked = (settings.get("PortBindings") or {}).items()
-    named = {(key.partition("/")[2], one["HostPort"]) for key, some in asked for one in some or ()}
-    for port in ports if settings["NetworkMode"] != "host" else ():
-        if (port.protocol, str(port.host)) not in named and is_ip(port.address):
+    by_target: dict[int, list[_HostPort]] = {}  # a range may have thousands
+    for one in _host_ports(inspected):
+        by_target.setdefault(one.target, []).append(one)
+    for port in ports:
+        alike = by_target.get(port.container, ())
+        if is_ip(port.address) and not any(one.is_at(port) for one in alike):
             yield Closed(port.address, port.protocol, port.host)
+
+
+def _host_ports(inspected: Mapping[str, Any]) -> Sequence[_HostPort]:
+    """By the label. Containers of older agents have only the numbers in their bindings."""
+    label = (inspected["Config"].get("Labels") or {}).get(LABEL_HOST_PORTS, "")
+    with contextlib.suppress(msgspec.DecodeError):
+        return msgspec.json.decode(label, type=list[_HostPort])
+    return [
+        _HostPort(one["HostIp"], protocol, int(one["HostPort"]), int(target))
+        for key, places in (inspected["HostConfig"].get("PortBindings") or {}).items()
+        for target, _, protocol in (key.partition("/"),)
+        for one in places or ()
+        if one["HostPort"].isdecimal()
+    ]
 
 
 def table_of(name: str, clients: Iterable[str], ports: Iterable[Closed]) -> tuple[str, str]:

@@ -7,16 +7,21 @@ import pytest
 
 from agent.config import read_config
 from agent.runtime.base import RuntimeFailure
+from agent.runtime.containers.body import Owner, container_body
+from agent.runtime.containers.taken_ports import with_free_ports
 from agent.runtime.task_ports import (
     FILE,
     NO_CONTAINERS,
     OLD_SERVERS,
     TaskPorts,
+    chosen_ports,
 )
 from orb.concurrency import run_until_set
 from orb.errors import InvalidInput
+from orb.spec import Port, PublishMode
 from orb.v1 import agent_pb2 as pb
 from orb.work import BoundPort
+from tests.docker.test_docker_runtime import assignment
 
 NODES = pb.NodeAddresses(full=True, add=["10.0.0.1", "10.0.0.3", "2001:db8::3"])
 PORTS = (
@@ -24,13 +29,16 @@ PORTS = (
     BoundPort(container=53, host=40000, address="10.0.0.1", protocol="udp"),
     BoundPort(container=81, host=40000, address="10.0.0.1"),
 )
+ALL = "0.0.0.0"  # noqa: S104 - nothing is bound
 CLOSED = "10.0.0.1 . tcp . 32768, 10.0.0.1 . udp . 40000"
 
 
 def container(mode="orb-shop", *, is_running=True):
-    asked = {"80/tcp": [{"HostPort": ""}], "81/tcp": [{"HostPort": "40000"}]}
+    """One that an older agent has created."""
+    numbers = {"80/tcp": "", "81/tcp": "40000"}
+    asked = {key: [{"HostIp": "10.0.0.1", "HostPort": number}] for key, number in numbers.items()}
     settings = {"NetworkMode": mode, "PortBindings": asked}
-    return {"Id": "c1", "State": {"Running": is_running}, "HostConfig": settings}
+    return {"Id": "c1", "State": {"Running": is_running}, "HostConfig": settings, "Config": {}}
 
 
 class NoWait:
@@ -84,6 +92,38 @@ async def test_nodes_and_clients_pass_and_a_port_in_host_mode_stays_open(tmp_pat
 async def test_a_container_without_ports_of_its_own_closes_none(tmp_path, inspected):
     await closed(tmp_path, kernel := Kernel(), inspected)
     assert sorted(kernel.sets) == ["clients4", "clients6"]
+
+
+def in_host_mode(published, host_ip=""):
+    return Port(target=80, published=published, host_ip=host_ip, mode=PublishMode.HOST)
+
+
+@pytest.mark.parametrize("adjust", [dict, with_free_ports])
+@pytest.mark.parametrize(
+    ("port", "expected"),
+    [
+        (Port(target=80), ["127.0.0.1"]),
+        (Port(target=80, published=40000), ["127.0.0.1"]),
+        (in_host_mode(40000), []),
+        (in_host_mode(40000, ALL), []),
+        (in_host_mode(0), []),
+        (in_host_mode(0, "127.0.0.2"), ["127.0.0.1"]),
+        (in_host_mode(40000, "127.0.0.2"), ["127.0.0.1"]),
+    ],
+)
+def test_the_manifest_decides_what_is_closed_whoever_has_chosen_the_number(port, expected, adjust):
+    task = assignment(ports=(port,))
+    body = adjust(container_body("1.41", Owner("cluster", "n1"), task, "127.0.0.1", ()))
+    bound = [
+        BoundPort(
+            container=80,
+            host=int(one["HostPort"] or 40000),
+            address=one["HostIp"].replace(ALL, "127.0.0.1"),
+        )
+        for one in body["HostConfig"]["PortBindings"]["80/tcp"]
+    ]
+    inspected = {"State": {"Running": True}, "HostConfig": body["HostConfig"], "Config": body}
+    assert [one.address for one in chosen_ports(inspected, bound)] == expected
 
 
 async def test_the_ports_of_an_ended_container_are_released(tmp_path):

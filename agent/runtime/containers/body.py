@@ -14,6 +14,7 @@ from agent.runtime.containers.host_config import host_config, port_key
 from agent.runtime.containers.host_names import host_name
 from agent.runtime.containers.mounts import OwnVolumes
 from agent.runtime.placeholders import with_placeholders
+from agent.runtime.task_ports import LABEL_HOST_PORTS, host_ports_label
 from orb.ids import AppKey, ReplicaKey, TaskId
 from orb.images import with_tag
 from orb.logs import Logger
@@ -62,6 +63,7 @@ OWN_LABELS: Final = frozenset(
         LABEL_ONLY_HERE,
         LABEL_DIFFERING,
         LABEL_RELEASE,
+        LABEL_HOST_PORTS,
     }
 )
 """The agent trusts these labels, so manifests must not set them."""
@@ -192,6 +194,7 @@ def _labels(owner: Owner, assignment: Assignment) -> dict[str, str]:
         LABEL_TASK: str(assignment.task),
         LABEL_REPLICA: f"{replica.environment}/{replica.app}/{replica.name}",
         LABEL_RELEASE: str(assignment.release),
+        LABEL_HOST_PORTS: host_ports_label(assignment.spec.ports),
         # Also without commands: an agent of 0.1 cannot stop a container with an empty value.
         LABEL_PRE_STOP: json.encode(assignment.spec.container.pre_stop).decode(),
     }
