@@ -73,6 +73,7 @@ class _HostPort(NamedTuple):
 
 
 class _Known(msgspec.Struct):
+    owner: str = ""
     nodes: frozenset[str] | None = None
     """None: no server has named them yet. Until then nothing is closed."""
     ports: dict[str, frozenset[Closed]] = {}
@@ -99,12 +100,15 @@ class TaskPorts:
         clients: Sequence[str] | None = None,
         nft: Nft = run_nft,
     ) -> None:
-        self._table = f"orb_task_ports_{checksum_of([owner]):016x}"
+        self._table = _name_of(owner)
         self._file, self._clients, self._nft = data and data / FILE, clients or (), nft
         self.is_on = clients is not None
         self.has_containers = False
         """Whether tasks run as containers of this machine."""
-        self._known = self._saved() if self.is_on else _Known()
+        saved = self._saved()
+        self._known = saved if self.is_on and saved.owner == owner else _Known(owner)
+        self._former = _name_of(saved.owner) if saved.owner not in {"", owner} else ""
+        """The table from before a change of the CA. It would shut out new nodes."""
         self._changed, self._lock = asyncio.Event(), asyncio.Lock()
         self._is_due, self._is_told = True, False
         self._mark = self._failure = self._of_servers = ""
@@ -166,6 +170,7 @@ class TaskPorts:
         if not self.is_on:
             await self.remove()
             return
+        await self._delete(self._former)
         while True:
             self._changed.clear()
             await self.close()
@@ -206,12 +211,17 @@ class TaskPorts:
         self._failure = why
 
     async def remove(self) -> None:
-        """Open the ports again. Most machines have no table, and some no `nft`."""
+        """Open the ports again."""
         if self._file is not None:
-            with contextlib.suppress(RuntimeFailure):
-                await self._nft(f"delete table inet {self._table}")
+            await self._delete(self._table, self._former)
             with contextlib.suppress(OSError):
                 self._file.unlink()
+
+    async def _delete(self, *tables: str) -> None:
+        """Most machines have no table, and some no `nft`."""
+        for table in filter(None, tables):
+            with contextlib.suppress(RuntimeFailure):
+                await self._nft(f"delete table inet {table}")
 
     def _saved(self) -> _Known:
         with contextlib.suppress(OSError, msgspec.DecodeError, UnicodeError):
@@ -230,6 +240,10 @@ class TaskPorts:
         except OSError:  # an outdated list would shut out new nodes
             with contextlib.suppress(OSError):
                 self._file.unlink()
+
+
+def _name_of(owner: str) -> str:
+    return f"orb_task_ports_{checksum_of([owner]):016x}"
 
 
 def host_ports_label(ports: Iterable[Port]) -> str:

@@ -16,7 +16,7 @@ from agent.runtime.task_ports import (
     TaskPorts,
     chosen_ports,
 )
-from orb.concurrency import run_until_set
+from orb.concurrency import run_until_first_ends, run_until_set
 from orb.errors import InvalidInput
 from orb.spec import Port, PublishMode
 from orb.v1 import agent_pb2 as pb
@@ -158,6 +158,21 @@ async def test_an_agent_without_the_option_removes_the_table(tmp_path):
     ports = agent(tmp_path, kernel, clients=None)
     await ports.run(NoWait())
     assert (kernel.table, list(tmp_path.iterdir()), ports.begin()) == ("", [], None)
+
+
+@pytest.mark.parametrize("clients", [(), None])
+async def test_the_table_of_a_former_cluster_is_removed(tmp_path, clients):
+    await closed(tmp_path, first := Kernel())
+    is_deleted = asyncio.Event()
+
+    async def nft(commands):
+        if commands in first.table.splitlines():
+            is_deleted.set()
+        return ""
+
+    ports = TaskPorts("of-another-cluster", tmp_path, clients, nft)
+    await run_until_first_ends(ports.run(NoWait()), asyncio.sleep(0))
+    assert (is_deleted.is_set(), ports.containers) == (True, frozenset())
 
 
 @pytest.mark.parametrize("refusal", ["", "Operation not permitted"])
