@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import shutil
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from functools import lru_cache
 from ipaddress import IPv4Network, IPv6Network, collapse_addresses, ip_address, ip_network
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -286,14 +287,10 @@ def _host_ports(inspected: Mapping[str, Any]) -> Sequence[_HostPort]:
 
 def table_of(name: str, clients: Iterable[str], ports: Iterable[Closed]) -> tuple[str, str]:
     """The commands that replace the table, and a word that only this version of it has."""
-    networks = [ip_network(one) for one in clients]
-    fourth = collapse_addresses(one for one in networks if isinstance(one, IPv4Network))
-    sixth = collapse_addresses(one for one in networks if isinstance(one, IPv6Network))
     places = [f"{one.address} . {one.protocol} . {one.port}" for one in sorted(ports)]
     place = "_addr . inet_proto . inet_service"
     sets = [
-        _set("clients4", "ipv4_addr; flags interval", map(str, fourth)),
-        _set("clients6", "ipv6_addr; flags interval", map(str, sixth)),
+        *_client_sets(frozenset(clients)),
         _set("ports4", f"ipv4{place}", (one for one in places if ":" not in one)),
         _set("ports6", f"ipv6{place}", (one for one in places if ":" in one)),
     ]
@@ -320,6 +317,17 @@ table inet {name} {{
 }}
 """
     return text, mark
+
+
+@lru_cache(maxsize=1)  # it takes a second with 5,000 nodes, and each start of a container waits
+def _client_sets(clients: frozenset[str]) -> tuple[str, str]:
+    networks = [ip_network(one) for one in clients]
+    fourth = collapse_addresses(one for one in networks if isinstance(one, IPv4Network))
+    sixth = collapse_addresses(one for one in networks if isinstance(one, IPv6Network))
+    return (
+        _set("clients4", "ipv4_addr; flags interval", map(str, fourth)),
+        _set("clients6", "ipv6_addr; flags interval", map(str, sixth)),
+    )
 
 
 def _set(name: str, kind: str, elements: Iterable[str]) -> str:
