@@ -3,14 +3,12 @@
 With Compose, a service without `ports` is private, so people run Redis there without a password.
 """
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
-from fnmatch import fnmatchcase
 from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Final
 
-from agent.network.filter_rules import Rule, is_within, parsed
 from agent.runtime.firewall import FORWARDING
 from orb.errors import NotFound
 from orb.routes import Listen
@@ -37,10 +35,8 @@ def first_port(setting: Path = _RANGE) -> int:
     return FIRST
 
 
-def warning(
-    saved: str, card: tuple[str, str], first: int, is_open: Callable[[Listen], bool]
-) -> str:
-    """That for a node with a public *card* whose containers get ports from *first* on; empty if
+def warning(first: int, is_open: Callable[[Listen], bool]) -> str:
+    """That for a node with a public address whose containers get ports from *first* on; empty if
     these are closed."""
 
     def is_any_open(*ports: int) -> bool:
@@ -53,8 +49,7 @@ def warning(
             "another firewall closes them, run `iptables -I INPUT -p tcp --dport "
             f"{first}:65535 -m comment --comment orb-checked`"
         )
-    is_closed = _has_manual_rule(saved, card) or not is_any_open(max(first, FIRST), LAST)
-    return "" if is_closed else WARNING
+    return WARNING if is_any_open(max(first, FIRST), LAST) else ""
 
 
 async def public_card(
@@ -70,28 +65,3 @@ async def public_card(
     except NotFound:
         return None  # the agent reports that itself
     return next((card for card in public if card[1] == own), None)
-
-
-def _has_manual_rule(saved: str, card: tuple[str, str]) -> bool:
-    """Whether one such rule stops strangers, before the `RETURN` that ends the engine's chain."""
-    before_return = saved.partition(f"\n-A {FORWARDING} -j RETURN\n")[0]
-    lines = (line for line in before_return.splitlines() if line.startswith(f"-A {FORWARDING} "))
-    rules = (parsed(line)[0] for line in lines if MANUAL_RULE in line)
-    return any(_stops(saved, rule.target) and _is_for(rule, *card) for rule in rules)
-
-
-def _stops(saved: str, target: str) -> bool:
-    """Whether it stops packets, or is a chain with a rule that stops all that reach it."""
-    return any(target == end or f"\n-A {target} -j {end}" in saved for end in ("DROP", "REJECT"))
-
-
-def _is_for(rule: Rule, card: str, address: str) -> bool:
-    """Whether it concerns strangers. A copied rule may name the address of another node."""
-    checks: Mapping[str, Callable[[str], bool]] = {
-        "--ctorigdst": lambda value: is_within(address, value),
-        "-i": lambda value: fnmatchcase(card, value.replace("+", "*")),
-        "-p": lambda value: value == "tcp",
-        "-s": lambda _: False,
-    }
-    known = (one for one in rule.conditions if one.option in checks)
-    return all(checks[one.option](one.value) != one.is_negated for one in known)

@@ -46,6 +46,7 @@ UNKNOWN_CLIENTS: Final = "unknown"
 CLIENT_PORT: Final = 50_000
 """A port from which clients of all common systems may connect."""
 _ALL_OF_IPV4: Final = "0.0.0.0"  # noqa: S104 - compared, nothing is bound
+_OWN_BRIDGE: Final = "orb-0"
 _JAIL: Final = "f2b-"
 """Chains of fail2ban count also while they are empty."""
 _PORTS: Final = frozenset({"--dport", "--dports", "--ports", "--ctorigdstport"})
@@ -82,6 +83,9 @@ class _Packet(NamedTuple):
     is_forwarded: bool = False
     is_slow: bool = False
     """Its client is known to stay within all rate limits."""
+    bridge: str = COMPOSE_BRIDGE
+    subnet: str = COMPOSE_SUBNET
+    """Where its container is."""
 
     @property
     def local(self) -> Self:
@@ -93,20 +97,24 @@ class Filter:
     """The table `filter` in the output of `iptables-save`. *network* is the container network."""
 
     def __init__(self, table: str = "", network: str = "") -> None:
-        self._chains: dict[str, list[Rule]] = {}
+        chains: dict[str, list[Rule]] = {}
+        of_tasks: dict[str, list[Rule]] = {}
         self._is_closed = ":INPUT DROP " in table
         self._has_rates = any(option in table for option in _RATES)
         sources = _first_sources(table)
         for chain, text in re.findall(r"^-A (\S+) (.*)", table, re.MULTILINE):
             if text.startswith("-s ") and text.split(" ", 2)[1] not in sources:
                 continue
-            if not chain.startswith(_JAIL) and open_task_ports.MANUAL_RULE not in text:
-                name = CHECKED if CHECKED in text else chain
-                self._chains.setdefault(name, []).extend(parsed(text))
-        self._chains = _followed(self._chains)
+            if not chain.startswith(_JAIL):
+                name, rules = CHECKED if CHECKED in text else chain, parsed(text)
+                of_tasks.setdefault(name, []).extend(rules)
+                if open_task_ports.MANUAL_RULE not in text:  # it is not meant for published ports
+                    chains.setdefault(name, []).extend(rules)
+        self._chains, self._of_tasks = _followed(chains), _followed(of_tasks)
+        self._subnet = network or COMPOSE_SUBNET
         checked = self._chains.get(CHECKED, ())
         self.misses_containers = missed_containers.are_missed(self._chains, checked, network)
-        found = (one for rules in self._chains.values() for r in rules for one in r.conditions)
+        found = (one for rules in self._of_tasks.values() for r in rules for one in r.conditions)
         self._lists = {one.value: _ranges(one.value) for one in found if one.option in _PORTS}
         self._known: dict[_Packet, bool] = {}
         self._open: dict[_Packet, bool] = {}
@@ -126,9 +134,10 @@ class Filter:
         return self._known[packet]
 
     def is_open(self, card: str, address: str, listen: Listen) -> bool:
-        """Whether unknown clients pass `DOCKER-USER` to a port that is not marked as checked; False
-        if there are too many rules to tell."""
+        """Whether unknown clients pass `DOCKER-USER` to a port of a task that is not marked as
+        checked; False if there are too many rules to tell."""
         packet, stopped = self._forwarded(card, address, listen), set[str]()
+        packet = packet._replace(bridge=_OWN_BRIDGE, subnet=self._subnet)
         if packet not in self._open:
             self._open[packet] = False
             with contextlib.suppress(_TooManyRulesError):
@@ -141,7 +150,8 @@ class Filter:
         return _Packet(card, address, listen.protocol, *ports, is_forwarded=True)
 
     def _is_checked(self, forwarded: _Packet) -> bool:
-        return any(_clients(rule, forwarded.local) is not None for rule in self._rules(CHECKED))
+        rules = self._rules(CHECKED, forwarded)
+        return any(_clients(rule, forwarded.local) is not None for rule in rules)
 
     def _lists_with(self, port: int) -> frozenset[str]:
         if port not in self._of_port:
@@ -149,9 +159,10 @@ class Filter:
             self._of_port[port] = frozenset(found)
         return self._of_port[port]
 
-    def _rules(self, chain: str, depth: int = 0) -> Iterator[Rule]:
+    def _rules(self, chain: str, packet: _Packet, depth: int = 0) -> Iterator[Rule]:
         """Raises _TooManyRulesError."""
-        for rule in self._chains.get(chain, ()):
+        chains = self._of_tasks if packet.bridge == _OWN_BRIDGE else self._chains
+        for rule in chains.get(chain, ()):
             self._steps += 1
             if self._steps == STEPS_MAX:
                 log.info(f"too many firewall rules to compare `{FORWARDING}` with `INPUT`")
@@ -171,7 +182,7 @@ class Filter:
 
     def _follow(self, chain: str, packet: _Packet, stopped: set[str], depth: int = 0) -> bool:
         """Add the clients that a chain stops. Returns whether it decides about unknown ones."""
-        for rule in self._rules(chain, depth):
+        for rule in self._rules(chain, packet, depth):
             if (clients := _clients(rule, packet)) is None:
                 continue
             is_for_all = clients == UNKNOWN_CLIENTS
@@ -239,9 +250,10 @@ def _holds(condition: Condition, packet: _Packet) -> bool | None:
     states = {"NEW", "DNAT"} if is_forwarded else {"NEW"}
     checks: Mapping[str, Callable[[], bool]] = {
         "-i": lambda: fnmatchcase(packet.card, cards),
-        "-o": lambda: is_negated or fnmatchcase(COMPOSE_BRIDGE, cards),  # `! -o`: on the way out
-        "-d": lambda: is_within(COMPOSE_SUBNET if is_forwarded else packet.address, value),
+        "-o": lambda: is_negated or fnmatchcase(packet.bridge, cards),  # `! -o`: on the way out
+        "-d": lambda: is_within(packet.subnet if is_forwarded else packet.address, value),
         "-p": lambda: value == packet.protocol,
+        "--ctproto": lambda: value == {"tcp": "6", "udp": "17"}.get(packet.protocol),
         "--ctorigdst": lambda: is_within(packet.address, value),
         "--ctorigdstport": lambda: value in packet.published,
         "--dport": lambda: value in packet.port,
@@ -318,7 +330,7 @@ class SkippedRules:
         message = ""
         if card is not None:
             is_open = partial(self._filter.is_open, *card)
-            message = open_task_ports.warning(saved, card, self._first_port(), is_open)
+            message = open_task_ports.warning(self._first_port(), is_open)
         self.have_changed |= message != self._of_tasks
         self._of_tasks = message
 

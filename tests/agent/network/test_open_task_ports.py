@@ -6,10 +6,11 @@ import pytest
 
 from agent.network.layout import Machine
 from agent.network.open_task_ports import WARNING, first_port
-from agent.network.skipped_rules import READ_SECONDS, SkippedRules
+from agent.network.skipped_rules import READ_SECONDS, Filter, SkippedRules
 from controlplane.dispatcher.checks import TROUBLE_CHARACTERS_MAX
 from orb.concurrency import run_until_first_ends
 from orb.errors import NotFound
+from orb.routes import Listen
 from tests.agent.network.builders import a_table
 from tests.agent.network.test_skipped_rules import OF_ORB, ONLY_OFFICE, UFW, UFW_DOCKER, USER
 from tests.agent.test_firewall_rules import Saved
@@ -72,6 +73,15 @@ def told(*texts: str, address: str = PUBLIC, first: int = 32_768) -> list[tuple[
         (f"{USER} -i eth0 -p tcp -m tcp --dport 6379 -j DROP",),
         (f"{USER} -m conntrack --ctorigdstport 32768:60999 -j DROP",),
         (f"{USER} -j RETURN", OF_MANUAL),
+        (f"{USER} -i eth0 -j ACCEPT", OF_MANUAL),
+        (OF_MANUAL, "task-ports -i eth0 -j RETURN"),
+        (OF_MANUAL.replace(" -m ", f" -d {PUBLIC}/32 -m "),),
+        (OF_MANUAL.replace(" -m ", " -o br-+ -m "),),
+        (OF_MANUAL.replace(" -m ", " -p tcp -m tcp --dport 20000:65535 -m "),),
+        (OF_MANUAL.replace(" --ctorigdstport", " ! --ctorigdstport"),),
+        (OF_MANUAL.replace("ORIGINAL", "REPLY"),),
+        (OF_MANUAL.replace("conntrack", "conntrack --ctproto 17"),),
+        (f"{USER} -i eth0 -o br-+ -j DROP",),
         (MARK.format(5433),),
         (OF_MANUAL.replace(PUBLIC, "10.0.0.21"),),
         (OF_MANUAL.replace("--ctorigdst ", "! --ctorigdst "),),
@@ -88,6 +98,10 @@ def test_rules_that_leave_them_open(rules):
         (OF_MANUAL.replace(" -m ", " ! -s 10.0.0.0/24 -i eth0 -m ").replace("task-ports", "DROP"),),
         (OF_MANUAL.replace(PUBLIC, "192.0.1.0/24"),),
         (OF_MANUAL.replace(f"--ctorigdst {PUBLIC} ", ""),),
+        (OF_MANUAL.replace("conntrack", "conntrack --ctproto 6"),),
+        (OF_MANUAL.replace("task-ports", "own"), "own -p tcp -j REJECT --reject-with tcp-reset"),
+        (f"{USER} -j own", OF_MANUAL.replace(USER, "own")),
+        (f"{USER} -i eth0 -o orb-+ -j DROP",),
         (ONLY_OFFICE, *OF_ORB),
         UFW_DOCKER[:-1],
         (MARK.format("20000:65535"),),
@@ -97,6 +111,12 @@ def test_rules_that_leave_them_open(rules):
 def test_rules_that_end_the_warning_until_they_are_flushed(rules):
     found = told(saved(), saved(*rules), saved(*rules), saved())
     assert found == [(True, [WARNING]), (True, []), (False, []), (True, [WARNING])]
+
+
+@pytest.mark.parametrize(("subnet", "is_open"), [("172.16.0.0/12", True), ("10.0.0.0/8", False)])
+def test_a_rule_for_the_addresses_of_containers_must_cover_the_container_network(subnet, is_open):
+    rules = Filter(saved(f"{USER} -d {subnet} -i eth0 -j DROP"), "10.216.0.0/13")
+    assert rules.is_open("eth0", PUBLIC, Listen(target=80, published=40_000)) == is_open
 
 
 @pytest.mark.parametrize("address", [PRIVATE, "2001:db8::9", ""])
