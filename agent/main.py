@@ -175,6 +175,16 @@ async def _close_openings(config: AgentConfig) -> None:
     await Firewall().forget(chain, f"{chain}-BACK")
 
 
+async def _close_former_openings(config: AgentConfig) -> None:
+    """Without a proxy or an IPv4 address, the agent redirects no ports. So it would not close
+    those that an earlier agent has redirected."""
+    try:
+        if Firewall().is_ours:
+            await _close_openings(config)
+    except RuntimeFailure as failure:
+        log.warning("ports that an earlier agent has redirected may be open", why=failure)
+
+
 async def _serve(config: AgentConfig) -> Collection[str]:
     """Run the agent until it is cancelled or the address of this machine has changed. Returns the
     addresses that the machine has lost."""
@@ -191,6 +201,8 @@ async def _serve(config: AgentConfig) -> Collection[str]:
     runtime, made = await choose_runtime(config, clock, ip, reporter)
     parts = _parts(config, clock, runtime, (address, ip), made, reporter)
     has_engine = runtime.name == RuntimeKind.DOCKER.value and is_engine_here
+    if has_engine and config.close_task_ports and (made.services is None or ":" in ip):
+        await _close_former_openings(config)
     missing = missing_address(ip, has_engine=has_engine)
     places = places_of(config, runtime.name)
 

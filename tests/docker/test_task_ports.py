@@ -98,6 +98,13 @@ async def test_only_nodes_reach_tasks(tmp_path, monkeypatch):
         assert from_container(n1, "db", f"{n2.address}:27017")
         restart_agent(close_task_ports="true", task_clients=n1.wires.address)
         await until_open("8080", "9000")
-        assert table_of(n1)
+        (redirected,) = re.findall(r":(\d+)->9000", (await cluster.orbctl("ps", "shop.db"))[1])
+        restart_agent(close_task_ports="true", proxy="off")
+
+        async def is_unlisted():
+            return f". {redirected}" not in n1.run("nft", "list", "table", "inet", table_of(n1))
+
+        await patiently(is_unlisted, 90, 0.5)
+        assert not accepts(n1.address, int(redirected))
         cluster.leave("n1")
         assert not table_of(n1)
