@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from enum import Enum
 from ipaddress import ip_network
@@ -57,10 +58,10 @@ class ProxyKind(Enum):
 
 
 def _network(text: str) -> str:
-    try:
-        return str(ip_network(text))
-    except ValueError:
-        raise ValueError(f"{text!r} is no IP address or network like 10.0.0.0/24") from None
+    with suppress(ValueError):
+        if "%" not in text:  # neither HAProxy nor nft takes the name of an interface
+            return str(ip_network(text))
+    raise ValueError(f"{text!r} is no IP address or network like 10.0.0.0/24")
 
 
 def _label(key: str, text: str) -> str:

@@ -199,3 +199,9 @@ def test_text_from_a_server_does_not_reach_the_firewall():
 def test_clients_need_the_option():
     with pytest.raises(InvalidInput, match="`task-clients` has no effect"):
         read_config(["--name=n1", "--servers=s1", "--task-clients=10.0.0.9"], {})
+
+
+def test_a_client_with_the_name_of_an_interface_is_refused():
+    arguments = ["--name=n1", "--servers=s1", "--task-clients=fe80::%eth0/64"]
+    with pytest.raises(InvalidInput, match="is no IP address or network"):
+        read_config(arguments, {"ORB_AGENT_CLOSE_TASK_PORTS": "true"})
