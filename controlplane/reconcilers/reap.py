@@ -17,7 +17,7 @@ from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.updated import shows_update
 from controlplane.state.commands import ReapReplicas, ReapTasks
 from controlplane.state.finishing import is_meant_to_end
-from controlplane.state.former_revisions import good_revisions, left_by_rollback, retained_revision
+from controlplane.state.former_revisions import good_revisions, left_by_rollback
 from controlplane.state.last_tasks import has_completed_work, has_succeeded, without_outlived
 from controlplane.state.replicas import BEGINS_ANEW_RULES
 from controlplane.state.shares import is_in_steps
@@ -94,7 +94,7 @@ def _last_served(place: Place) -> Task | None:
 
 
 def _last_good(survey: Survey, place: Place) -> Task | None:
-    stays = retained_revision(survey.state, place.service)  # there may be no good release yet
+    stays = survey.older_revision(place.service)  # there may be no good release yet
     good = (*good_revisions(survey.state, place.service), stays)
     return next((task for task in reversed(place.ended) if task.revision in good), None)
 
@@ -156,7 +156,7 @@ def _records_completed_work(survey: Survey, place: Place) -> bool:
     is_meant = place.last is not None and is_meant_to_end(spec, place.last)
     if is_meant and has_completed(place, survey.now):
         return True
-    stay = (retained_revision(survey.state, place.service), place.service.opened)
+    stay = (survey.older_revision(place.service), place.service.opened)
     same = (task for task in place.ended if task.revision in stay or place.service.untried_after)
     return any(has_completed_work(spec, task) for task in same)
 

@@ -9,9 +9,7 @@ from controlplane.reconcilers.data_moves import DataMoves
 from controlplane.reconcilers.sweep import PROVE_MS
 from controlplane.scheduler.data_nodes import folder_of_sidecars, home_of_group
 from controlplane.scheduler.spread import Crowd, Spread, Where, spread_over, where
-from controlplane.state.former_revisions import (
-    data_of,
-)
+from controlplane.state.former_revisions import data_of, retained_revision
 from controlplane.state.one_time_tasks import is_asked_for_health
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Node, Service, State, Task
@@ -31,6 +29,7 @@ class TaskSurvey:
     _data_homes: dict[ReplicaKey, NodeName | None] = field(default_factory=dict)
     _sidecar_folders: dict[ReplicaKey, NodeName | None] = field(default_factory=dict)
     _spreads: dict[ServiceKey, Spread] = field(default_factory=dict)
+    _older: dict[ServiceKey, int | None] = field(default_factory=dict)
 
     @property
     def state(self) -> State:
@@ -117,6 +116,13 @@ class TaskSurvey:
     def data_moves(self) -> DataMoves:
         """The data that releases give from one service to another."""
         return DataMoves(self.state, self.data_users)
+
+    def older_revision(self, service: Service) -> int | None:
+        """The older revision of which the state accepts tasks, whether or not one could run.
+        Finding it may read all tasks of the service."""
+        if service.key not in self._older:
+            self._older[service.key] = retained_revision(self.state, service)
+        return self._older[service.key]
 
     def left_data(self, service: Service, revision: int) -> frozenset[str]:
         """The data of an older revision that the service no longer has, or has in another role."""

@@ -74,6 +74,17 @@ def test_while_a_failure_has_paused_the_release() -> None:
     assert calls(80) < 5 * calls(20)
 
 
+def test_while_old_tasks_are_deleted_and_no_release_has_been_good() -> None:
+    def calls(replicas: int) -> int:
+        cluster = Real(nodes=2, behaviour=failed)
+        cluster.apply_app(web(replicas, 0.02))
+        cluster.run(30, STEP_MS)
+        cluster.apply_app(web(replicas, 0.01))
+        return calls_of(lambda: cluster.run(2, 2_000))
+
+    assert calls(160) < 4.2 * calls(40)
+
+
 def test_different_host_ports_add_little_while_services_move_to_named_volumes() -> None:
     def service(number: int, *, has_data: bool, has_port: bool) -> ServiceSpec:
         name = f"s{number}"
