@@ -25,8 +25,9 @@ from orb.spec import Priority, RestartCondition
 
 NODES_WEIGHED_MAX: Final = 8
 """Nodes whose victims are determined exactly for one task; of these, the best is used."""
-COSTS: Final = 3
-"""A victim can move (0), may lose its only run (1), or must wait for its node (2)."""
+COSTS: Final = 6
+"""A victim can move (0), may lose its only run (2), or must wait for its node (4). The only replica
+of a service costs one more."""
 
 
 class Victim(NamedTuple):
@@ -38,8 +39,6 @@ class Victim(NamedTuple):
     needs: Needs
     spared_by: AppKey | None
     """Its app, if the other services of that leave it its room."""
-    is_alone: bool
-    """Whether its service has no other replica."""
 
 
 def preempted_by(task: Task) -> str:
@@ -110,7 +109,7 @@ class Preemption:
         Stores the victims."""
         state, candidates = self._room.state, self._room.candidates
         known: list[Needs] = []
-        kinds: dict[tuple[tuple[str, ...], int], tuple[int, int, AppKey | None, bool]] = {}
+        kinds: dict[tuple[tuple[str, ...], int], tuple[int, int, AppKey | None]] = {}
         going = Holdings(known)
         below: dict[int, Holdings] = defaultdict(lambda: Holdings(known))
         for name, there in state.tasks_on_node.items():
@@ -130,14 +129,14 @@ class Preemption:
                 if kind is None:
                     kind = kinds[key] = (len(known), *_ties_of(state, task.replica.owner))
                     known.append(self._needs_of(task))
-                number, cost, app, is_alone = kind
+                number, cost, app = kind
                 if is_going:
                     going.add(row, number)
                     self._going[row] = self._going.get(row, 0) + 1
                     continue
                 level = COSTS * task.priority + cost
                 below[level].add(row, number)
-                victims.append(Victim(task.id, level, known[number], app, is_alone))
+                victims.append(Victim(task.id, level, known[number], app))
                 if app is not None:
                     self._spared.setdefault(app, {})[row] = None
         return going, below
@@ -268,7 +267,7 @@ class Preemption:
         for place, missing in short:
             enough = [each for each in enough if each.needs.each[place] >= missing]
         if enough:
-            return [min(enough, key=lambda it: (it.level, it.is_alone, it.needs.each, -it.task))]
+            return [min(enough, key=lambda each: (each.level, each.needs.each, -each.task))]
         chosen: list[Victim] = []
         left = short
         while left:
@@ -314,15 +313,14 @@ class Preemption:
         return self._waiting(row)
 
 
-def _ties_of(state: State, key: ServiceKey) -> tuple[int, AppKey | None, bool]:
-    """The cost of preempting the tasks of a service, the app that spares them, and whether it has
-    only one replica."""
+def _ties_of(state: State, key: ServiceKey) -> tuple[int, AppKey | None]:
+    """The cost of preempting the tasks of a service, and the app that spares them."""
     service = state.services.get(key)
     is_alone = service is not None and not service.spec.is_global and service.spec.replicas == 1
     if needs_its_node(state, key):
-        return 2, key.owner if is_spared(state, key, key) else None, is_alone
+        return 4 + is_alone, key.owner if is_spared(state, key, key) else None
     has_one_run = service is not None and service.spec.restart.condition is RestartCondition.NONE
-    return int(has_one_run), None, is_alone
+    return 2 * has_one_run + is_alone, None
 
 
 def _covers(victims: list[Victim], short: list[tuple[int, int]]) -> bool:

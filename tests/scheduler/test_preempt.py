@@ -70,6 +70,23 @@ def test_the_only_replica_of_a_service_is_spared_if_another_on_its_node_is_enoug
     assert decide_and_apply(state) == ([], [2])
 
 
+def test_it_is_also_spared_if_another_node_has_a_replica_with_siblings() -> None:
+    several = a_service_spec("several", replicas=2, needs=some_resources(cpus=1, memory_mib=1))
+    singles = range(1, 21)
+    state = a_state_with(
+        *(a_node(f"n{number:02}", cpus=1) for number in range(1, 23)),
+        a_service("several", spec=several),
+        *(a_service(f"s{n}", spec=replace(several, name=f"s{n}", replicas=1)) for n in singles),
+        a_kind("high", 1, HIGH),
+        *(a_task(number, f"s{number}/1", node=f"n{number:02}") for number in singles),
+        a_task(21, "several/1", node="n21"),
+        a_task(22, "several/2", node="n22"),
+        a_task(23, "high/1", priority=HIGH),
+    )
+
+    assert decide_and_apply(state) == ([], [21])
+
+
 def test_a_global_service_does_not_count_as_a_single_replica() -> None:
     single = a_service_spec("single", replicas=1, needs=some_resources(cpus=1, memory_mib=1))
     state = a_state_with(
