@@ -25,7 +25,7 @@ from controlplane.reconcilers.survey import Survey
 from controlplane.scheduler.affinity import is_tied, last_served
 from controlplane.state import colocation
 from controlplane.state.commands import CreateTasks, StopTasks
-from controlplane.state.former_revisions import is_outgoing
+from controlplane.state.former_revisions import data_of, is_outgoing
 from controlplane.state.last_tasks import without_outlived
 from controlplane.state.records import Cause
 from controlplane.state.tables import Service, State, Task
@@ -66,20 +66,29 @@ def _as_before(survey: Survey, place: Place) -> Place | None:
     revision = survey.retained_revision(service)
     placed = [task for task in place.ended if task.node and not _has_only_looked(place, task)]
     last = max(without_outlived(placed), key=lambda task: task.id, default=None)
-    if revision is None or last is None or last.revision != revision:
+    if revision is None or last is None or not _may_go_back(state, service, last, revision):
         return None
     new, former = service.spec.task, state.specs[service.key, revision]
     gains = not {*new.local_volumes} <= {*former.local_volumes}
     if needs_no_more(new, former) and (not gains or _is_data_taken(survey, service, revision)):
         return None
     old = replace(place, stays_at=revision)
-    if place.has_left(revision) or has_finished_with(state, place, revision, now):
+    if place.has_left(last.revision) or has_finished_with(state, place, revision, now):
         return None
     is_gone = was_scaled_away(state, place) and not came_since(service, last, now)
     if cannot_start(placed) or now < next_try_at(old) or is_gone:
         return None
     may_start = survey.may_start(service, place.replica) and not starts_no_tasks(survey, service)
     return old if may_start else None
+
+
+def _may_go_back(state: State, service: Service, last: Task, revision: int) -> bool:
+    """Whether the *last* task had that revision, or one of an unfinished release after it. That one
+    cannot start again, and may have converted data, so the replica must have none."""
+    if not revision < last.revision < service.revision:
+        return last.revision == revision
+    specs = (state.spec_of(last), state.specs[service.key, revision])
+    return not (service.keeps or any(map(data_of, specs)))
 
 
 def _may_leave_sharers(survey: Survey, old: Place, place: Place) -> bool:

@@ -1,11 +1,14 @@
 """A replica that has stopped for its update does not stay down if others take its room."""
 
+from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
-from controlplane.state.commands import ApplyApp, RegisterNode
+from controlplane.state.commands import ApplyApp, DeleteApp, RegisterNode
 from controlplane.state.tables import Task
+from orb.ids import AppKey
 from orb.lifecycle import Availability, ReleaseStatus, TaskState
 from orb.spec import Condition, Dependency, Priority, ServiceSpec
 from orb.work import Report
@@ -235,3 +238,36 @@ def test_a_replica_that_was_added_as_the_old_version_during_the_release_returns(
 
     returned = newest(cluster, "web/2")
     assert (returned.revision, returned.ready) == (1, True)
+
+
+def stopped_between_releases(make: Callable[[str, int], ServiceSpec]) -> Real:
+    """db has served with release 2, which never ends, and loses the room for release 3."""
+    cluster = Real(nodes=1, stops_slowly=True)
+    stuck = sized("stuck", 1, on="n9")
+    cluster.apply_app(make("db", 10))
+    cluster.run(10)
+    cluster.apply_app(make("db", 12), stuck)
+    cluster.run(20)
+    cluster.apply_app(make("db", 50), stuck)
+    cluster.run(1)
+    other = an_app_spec(sized("api", 30, priority=Priority.HIGH), name="blog")
+    cluster.do(ApplyApp(environment="default", spec=other))
+    cluster.run(20)
+    return cluster
+
+
+def test_after_a_version_in_between_it_returns_to_the_last_good_one() -> None:
+    cluster = stopped_between_releases(partial(sized, update=STOP_FIRST))
+    returned = newest(cluster, "db/1")
+    cluster.run(60, STEP_MS)
+    assert (returned.revision, returned.ready, newest(cluster, "db/1")) == (1, True, returned)
+
+    cluster.do(DeleteApp(app=AppKey("default", "blog")))
+    cluster.run(30)
+
+    assert cluster.living() == ["db/1@n1 r3 RUNNING", "stuck/1@None r2 NEW"]
+
+
+def test_not_if_the_version_in_between_has_had_its_data() -> None:
+    cluster = stopped_between_releases(with_own_data)
+    assert cluster.living() == ["api/1@n1 r1 RUNNING", "db/1@None r3 NEW", "stuck/1@None r2 NEW"]
