@@ -123,9 +123,8 @@ def _with_remedy(look: Look, service: Service, why: str) -> str:
     higher = "" if key.number == service.spec.replicas else ", which also stops those above it"
     return (
         f"{why.rstrip('.')}. Or give up the data of {key.name} with `orbctl scale{where} "
-        f"{key.app}.{key.service}={key.number - 1}`{higher}; autoscaling then adds it again. It "
-        "would write to the volumes of another replica on that one's node, so first cordon those "
-        "nodes until it runs on a further one"
+        f"{key.app}.{key.service}={key.number - 1}`{higher}; autoscaling then adds it again "
+        "without that data"
     )
 
 

@@ -12,13 +12,13 @@ from typing import Final
 
 import numpy as np
 
+from controlplane.scheduler import sibling_folders as siblings
 from controlplane.scheduler.amounts import Ints, Mask, amount, listed
 from controlplane.scheduler.engine_filter import has_engine, provide_engine, why_no_engine
 from controlplane.scheduler.own_data import has_one_copy_per_node, related
 from controlplane.scheduler.placement_request import PlacementRequest
 from controlplane.scheduler.process_nodes import missing_on
 from controlplane.scheduler.room import Room
-from controlplane.scheduler.sibling_folders import has_no_sibling, leave_sibling, why_sibling
 from controlplane.scheduler.spread import value_of
 from controlplane.state.indexes import spec_key
 from controlplane.state.tables import Node
@@ -336,7 +336,8 @@ PLATFORM: Final = Filter(_same_platform, _why_platform, _change_platform)
 CONSTRAINTS: Final = Filter(_satisfies, _why_constraint, _meet_constraint)
 ENGINE: Final = Filter(has_engine, why_no_engine, provide_engine)
 VOLUMES: Final = Filter(_has_volumes, _why_no_volume, _provide_volume)
-SIBLINGS: Final = Filter(has_no_sibling, why_sibling, leave_sibling)
+SIBLINGS: Final = Filter(siblings.has_no_sibling, siblings.why_sibling, siblings.leave_sibling)
+OWN_VOLUMES: Final = Filter(siblings.has_own_volumes, siblings.why_shared, siblings.add_node)
 AVOIDED: Final = Filter(_is_not_avoided, _why_avoided, _stop_avoiding)
 PER_NODE: Final = Filter(_has_few, _why_many, _allow_more)
 PORTS: Final = Filter(_ports_are_free, _why_port, _free_port)
@@ -345,7 +346,7 @@ RESOURCES: Final = Filter(_has_room, _why_short, _add_resources)
 
 FIXED: Final = (STATE, PLATFORM, CONSTRAINTS)
 """Rules whose results never change within a pass."""
-CHANGING: Final = (ENGINE, VOLUMES, SIBLINGS, AVOIDED, PER_NODE, PORTS, COMPANIONS)
+CHANGING: Final = (ENGINE, VOLUMES, SIBLINGS, AVOIDED, PER_NODE, PORTS, OWN_VOLUMES, COMPANIONS)
 """Rules that are checked for every placement, and which preemption cannot satisfy."""
 FILTERS: Final = (*FIXED, *CHANGING, RESOURCES)
 

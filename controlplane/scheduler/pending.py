@@ -13,6 +13,7 @@ from controlplane.scheduler.moved_data import MovedData
 from controlplane.scheduler.named_homes import NamedHomes
 from controlplane.scheduler.placement_request import Demands, PlacementRequest
 from controlplane.scheduler.preempt import room_being_made
+from controlplane.scheduler.sibling_volumes import SiblingVolumes
 from controlplane.scheduler.split_volumes import why_it_waits
 from controlplane.scheduler.waiting_joiners import replicas_by_home, why_global_waits
 from controlplane.state import bound_paths, database_copies, found_volumes, homes, last_uses
@@ -36,6 +37,7 @@ def placement_requests(state: State, demands: Demands) -> list[PlacementRequest]
     requests = _grouped(state, demands)
     MovedData(state).hold_back(requests)
     FoundData(state).lead(requests)
+    SiblingVolumes(state).keep_away(requests)
     return requests
 
 

@@ -345,7 +345,7 @@ def _is_plain(request: PlacementRequest) -> bool:
     is_free = (
         request.home is None
         and request.cordoned_node is None
-        and not (request.avoid or request.sibling_folders)
+        and not (request.avoid or request.sibling_folders or request.needs_own_volumes)
         and request.replica is None
     )
     return is_free and not request.demand.per_node_max

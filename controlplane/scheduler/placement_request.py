@@ -68,6 +68,11 @@ class PlacementRequest:
     """The bound path for which it avoids nodes."""
     sibling_folders: tuple[Taken, ...] = ()
     """The nodes where other replicas have the files of their database."""
+    sibling_volumes: Mapping[NodeName, int] = field(default_factory=dict)
+    """How many other replicas have their data in its volumes on each node. They count as neighbours
+    also while they do not run."""
+    needs_own_volumes: bool = False
+    """Whether it waits rather than share these."""
     current_nodes: tuple[NodeName, ...] = ()
     """The nodes of other tasks of the replica, which this one will replace. They do not count as
     neighbours, so that an update leaves replicas on their nodes."""

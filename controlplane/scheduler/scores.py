@@ -17,10 +17,13 @@ from controlplane.scheduler.room import NEVER, Room
 def neighbour_counts(room: Room, request: PlacementRequest) -> Ints | None:
     """The number of tasks of the service's other replicas on each row; None if there are none."""
     neighbours = room.neighbours(request)
-    if not neighbours:
+    if not neighbours and not request.sibling_volumes:
         return None
     counts: Ints = np.zeros(len(room.candidates.names), np.int64)
     counts[list(neighbours)] = list(neighbours.values())
+    if users := request.sibling_volumes:
+        rows = [*map(room.candidates.row_of.__getitem__, users)]
+        counts[rows] = np.maximum(counts[rows], [*users.values()])
     return counts
 
 

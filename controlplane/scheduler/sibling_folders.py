@@ -1,4 +1,4 @@
-"""The rule that keeps a replica of a database off the bound folder of another one."""
+"""The rules that keep a replica off the bound folder or the volume of another one."""
 
 from collections.abc import Sequence
 
@@ -32,3 +32,25 @@ def why_sibling(_: Room, __: PlacementRequest, rows: Sequence[int]) -> list[tupl
 def leave_sibling(_: Room, __: PlacementRequest, ___: int) -> str:
     """No change of such a node is safe."""
     return "let the node with its files take it, or copy them to one without a replica"
+
+
+def has_own_volumes(room: Room, request: PlacementRequest, at: slice) -> Mask | None:
+    """The rows where no other replica has its volumes, or is about to create them."""
+    if not request.needs_own_volumes or request.home is not None:
+        return None
+    mask: Mask = np.ones(len(room.candidates.names), np.bool_)
+    mask[[room.candidates.row_of[name] for name in request.sibling_volumes]] = False
+    mask[list(room.neighbours(request))] = False
+    return mask[at]
+
+
+def why_shared(_: Room, __: PlacementRequest, rows: Sequence[int]) -> list[tuple[str, int]]:
+    """The objection to these rows."""
+    return [("its volume there has the data of another replica", len(rows))]
+
+
+def add_node(_: Room, request: PlacementRequest, __: int) -> str:
+    """The safe change, and the one that allows sharing."""
+    if request.demand.per_node_max or request.demand.ports:
+        return "add a node that suits it"
+    return "add a node that suits it, or set `max_replicas_per_node: 2` if both may write to it"

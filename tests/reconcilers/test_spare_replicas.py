@@ -111,8 +111,7 @@ def test_status_says_how_it_starts_without_its_data() -> None:
     expected = (
         "shop.db: 1 of 3 not ready: To place it: bring n2 back. Or give up the data of db/2 with "
         "`orbctl scale shop.db=1`, which also stops those above it; autoscaling then adds "
-        "it again. It would write to the volumes of another replica on that one's node, so first "
-        "cordon those nodes until it runs on a further one"
+        "it again without that data"
     )
     assert status(look, Filter()).problems == (expected,)
 

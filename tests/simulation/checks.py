@@ -29,6 +29,7 @@ from tests.simulation.fitting import (
     replicas_in_service,
     returns_to_data_on,
 )
+from tests.simulation.named_volumes import waits_for_own_volume
 from tests.simulation.placements import crowded
 
 SURPLUS_MAX_MS: Final = 60_000
@@ -348,6 +349,7 @@ def possible_nodes(
             and suitability.suits(spec.placement, node.name)
             and has_place(state, spec, task, node)
             and placements.may_go(state, task, node)
+            and not waits_for_own_volume(state, task, node)
         ):
             yield node.name
 

@@ -1,6 +1,7 @@
 """Where the data of volumes with explicit names is, as the checks work it out for themselves."""
 
-from controlplane.state.tables import Node, State
+from controlplane.state import bound_paths
+from controlplane.state.tables import Node, State, Task
 from orb.ids import ReplicaKey
 from orb.spec import TaskSpec
 
@@ -32,3 +33,19 @@ def names_had_on(state: State, key: ReplicaKey, node: Node) -> set[str]:
 def explicit_names(spec: TaskSpec) -> set[str]:
     """The local volumes that have the same name in all apps."""
     return {one.own_name for one in spec.container.mounts if one.is_local and one.own_name}
+
+
+def waits_for_own_volume(state: State, task: Task, node: Node) -> bool:
+    """Whether a new replica must not get the node, because another one has its copy of a volume
+    there: a node takes only one of them, or its own copy was on a removed node."""
+    key, spec = task.replica, state.spec_of(task)
+    if state.replicas[key].home or any(one.served_since for one in state.tasks_in(key)):
+        return False
+    names = {f"{key.environment}.{key.app}.{one}" for one in spec.local_volumes}
+    lost = {use.key.partition(" ")[0] for one in state.removed_nodes.values() for use in one.used}
+    is_single = spec.placement.max_replicas_per_node == 1 or bound_paths.host_ports(spec)
+    if not is_single and not any(f"{name}/{key.number}" in lost for name in names):
+        return False
+    is_home = any(one.home == node.name for one in state.replicas_in(key.owner))
+    used = {use.key.partition("/")[0] for use in node.used}
+    return any(is_home or name in used for name in names.intersection(node.facts.volumes))

@@ -1,0 +1,96 @@
+"""Keeps a new replica off the volumes of the other replicas of its service, also of those that are
+scaled away or between two tasks. Their nodes look empty, and have a volume of the right name."""
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping
+from functools import cache, cached_property
+from typing import NamedTuple
+
+from controlplane.scheduler.placement_request import PlacementRequest
+from controlplane.state import last_uses
+from controlplane.state.records import Use
+from controlplane.state.tables import State
+from orb.ids import NodeName, ReplicaKey, ServiceKey
+
+
+class Volume(NamedTuple):
+    """A volume of which each node has a copy."""
+
+    reported: str
+    own_name: str
+    """The rest of the key of its uses: another `name` makes it another volume."""
+
+
+class SiblingVolumes:
+    """Which replicas have which copy of a volume, for one pass."""
+
+    def __init__(self, state: State) -> None:
+        self._state = state
+        self._users = cache(self._count_users)
+
+    def keep_away(self, waiting: Iterable[PlacementRequest]) -> None:
+        """Tell the requests of new replicas where the others have their data. One that has served
+        is left alone: its old task may have stopped for the room on such a node."""
+        for request in waiting:
+            if request.home or request.blocked or request.returns or request.current_nodes:
+                continue
+            members = (request, *request.companions)
+            for member in members if not any(one.home for one in members) else ():
+                if member.demand.volumes:
+                    self._note(request, member)
+
+    def _note(self, request: PlacementRequest, member: PlacementRequest) -> None:
+        state, service = self._state, member.service
+        tasks = [state.tasks[task] for task in member.tasks]
+        spec = state.spec_of(tasks[0]) if tasks else state.services[service].spec.task
+        for data in last_uses.named(ReplicaKey(*service, 1), spec):
+            volume = Volume(data.reported, data.key.partition(" ")[2])
+            if users := self._users(service, volume):
+                known = request.sibling_volumes
+                request.sibling_volumes = {**known, **users} if known else users
+                numbers = {task.replica.number for task in tasks}
+                request.needs_own_volumes |= self._needs_own(member, volume, numbers)
+
+    def _needs_own(self, member: PlacementRequest, volume: Volume, numbers: set[int]) -> bool:
+        """Whether it must rather wait than share a copy: a node takes only one replica, or each has
+        had its own, and one of *numbers* on a removed node. Else replicas may share a node."""
+        limit = member.demand.per_node_max
+        if limit == 1 or member.demand.ports:
+            return True
+        lost = self._lost.get(volume, {}).values()
+        if limit or not any(there & numbers for there in lost):
+            return False
+        return {*self._users(member.service, volume).values(), *map(len, lost)} == {1}
+
+    def _count_users(self, service: ServiceKey, volume: Volume) -> Mapping[NodeName, int]:
+        """The number of replicas with their data in each copy. The first release has recorded no
+        uses, only homes."""
+        state = self._state
+        if not state.nodes_with_volume.get(volume.reported):
+            return {}
+        homes = Counter(replica.home for replica in state.replicas_in(service))
+        counts = {
+            node.name: sum(one == volume for one, _ in _uses(node.used)) or homes[node.name]
+            for node in state.nodes.values()
+            if volume.reported in node.facts.volumes
+        }
+        return {name: count for name, count in counts.items() if count}
+
+    @cached_property
+    def _lost(self) -> dict[Volume, dict[NodeName, set[int]]]:
+        """The numbers of the replicas that have had each volume on the removed nodes."""
+        found: dict[Volume, dict[NodeName, set[int]]] = {}
+        for name, node in self._state.removed_nodes.items():
+            for volume, number in _uses(node.used):
+                found.setdefault(volume, {}).setdefault(name, set()).add(number)
+        return found
+
+
+def _uses(used: Iterable[Use]) -> Iterator[tuple[Volume, int]]:
+    """The volumes in these records, each with the number of its replica. Other kinds of records
+    match no volume."""
+    for use in used:
+        word, _, rest = use.key.partition(" ")
+        reported, _, number = word.rpartition("/")
+        if number.isdecimal():
+            yield Volume(reported, rest), int(number)
