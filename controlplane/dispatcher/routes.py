@@ -10,10 +10,11 @@ from controlplane.dispatcher.stop_order import StopOrder
 from controlplane.routing.derive import route_of, route_of_removed, target_of
 from controlplane.routing.host_certificates import wildcard_of
 from controlplane.routing.moved_entry_points import MovedEntryPoints, is_reached
-from controlplane.state.tables import State, Task
+from controlplane.state.tables import Service, State, Task
 from orb.ids import ServiceKey, TaskId
 from orb.logs import Logger
 from orb.routes import Route
+from orb.traffic import TLS_AUTO, TLS_OFF
 from orb.v1 import agent_pb2 as pb
 
 SLICE: Final = 200
@@ -49,6 +50,8 @@ class Routes:
         """Services whose routes could not be derived; the next change tries again."""
         self._same_hosts: dict[ServiceKey, None] = {}
         """Services that share a host with changed rules, which must be derived again."""
+        self._with_secret: dict[ServiceKey, frozenset[str]] = {}
+        """The hosts for which each service names a secret."""
         self._wildcards: set[str] = set()
         """The `*` hosts of changed rules."""
         self._certificates: dict[ServiceKey, frozenset[str]] = {}
@@ -144,6 +147,7 @@ class Routes:
         service = self._state.services.get(key)
         if service is not None:
             self.order.learn(service)
+        self._mark_hosts_with_secret(key, service)
         old, new = self.of.get(key), route_of(self._state, key, self._moved)
         known = old or self._inherited.pop(key, None) or new
         if known is not None and (new is None or not new.targets):
@@ -191,6 +195,15 @@ class Routes:
                 self._same_hosts.update(self._state.hosted.get(rule.host, {}))
                 if rule.host.startswith("*"):
                     self._wildcards.add(rule.host)
+
+    def _mark_hosts_with_secret(self, key: ServiceKey, service: Service | None) -> None:
+        """A secret applies to the whole host also while its rule is in no route yet."""
+        rules = service.spec.ingress if service else ()
+        hosts = frozenset(one.host for one in rules if one.tls not in {TLS_AUTO, TLS_OFF})
+        for host in sorted(hosts ^ self._with_secret.pop(key, frozenset())):
+            self._same_hosts.update(self._state.hosted.get(host, {}))
+        if hosts:
+            self._with_secret[key] = hosts
 
     def _mark_below_wildcards(self) -> None:
         """Hosts may show the certificate of their `*` host."""

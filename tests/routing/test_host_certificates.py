@@ -6,9 +6,11 @@ import pytest
 
 from controlplane.dispatcher.routes import Routes
 from controlplane.state.commands import ApplyApp
+from controlplane.state.own_commands import PutAccount, SetIssuer
 from orb import pem
 from orb.certificates import OWN
 from orb.contents import SecretSpec, digest_of
+from orb.lifecycle import ReleaseStatus
 from orb.traffic import TLS_OFF, Ingress
 from tests.api.test_certificates import (
     AUTHORITY,
@@ -23,6 +25,7 @@ from tests.api.test_certificates import (
     views,
 )
 from tests.factories import NOW
+from tests.reconcilers.test_certificates import marks
 
 ALL = "*.example.com"
 API = Ingress(host=HOST, path="/api", port=80)
@@ -66,3 +69,24 @@ def test_a_host_with_its_own_site_or_a_public_certificate_keeps_it(path: str, so
 
     assert shown(Routes(state)) == {digest_of(PAIR)}
     assert [one.host for one in views(state)] == [ALL, HOST]
+
+
+def test_a_host_follows_the_secret_of_a_path_that_waits_for_its_first_task() -> None:
+    """That path is in no route. Nodes must not be told of a certificate that is forgotten, and must
+    answer challenges again once the secret is gone."""
+    account = PutAccount(directory=DIRECTORY, url="https://u", key=b"key", thumbprint="t")
+    state = do(
+        a_state(shop(replace(API, path="/"))), SetIssuer(directory=DIRECTORY), account, had()
+    )
+    releases = state.releases[WEB.owner]
+    releases[1] = replace(releases[1], status=ReleaseStatus.DONE)
+    routes, content = Routes(state), bought()
+    assert shown(routes) == {digest_of(PAIR)}
+
+    secret = SecretSpec(name="cert", digest=digest_of(content))
+    for tls, expected in (("cert", (secret.digest, "")), (TLS_OFF, ("", "t"))):
+        spec = replace(shop(replace(API, tls=tls), secrets=(secret,)), name="api")
+        do(state, ApplyApp(environment="default", spec=spec, contents=(content,)))
+        do(state, *marks(state, NOW))
+        routes.catch_up()
+        assert [(one.certificate, one.challenge) for one in routes.of[WEB].rules] == [expected]
