@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from controlplane.api.look import Filter, Look
+from controlplane.api.nodes import listed
 from controlplane.routing.host_certificates import shows_secret
 from controlplane.state import certificates as kept
 from controlplane.state.former_revisions import app_spec_of
@@ -101,6 +102,7 @@ def problems(look: Look) -> Iterator[str]:
                 yield _by_own(look, host)
         elif problem := problem_of(look.now, _view(look, host, tls, key)):
             yield problem
+    yield from _of_staging(look.state)
     if (end := trusted_until(look)) is not None and ends_soon(end, look.now):
         yield (
             f"a certificate of {issuer_words(OWN)} ends on {day(end)}, and machines that have "
@@ -108,6 +110,15 @@ def problems(look: Look) -> Iterator[str]:
             "from `orbctl certificate authority > orb.pem`"
         )
     yield from _of_directories(look)
+
+
+def _of_staging(state: State) -> Iterator[str]:
+    staged = (one for one in state.certificates.values() if is_staging(one.source))
+    if hosts := sorted(one.host for one in staged if _is_in_use(state, one)):
+        yield (
+            f"browsers reject the staging certificate of {listed(hosts)}: for visitors, set the "
+            "real `acme-directory` on all servers, or name a secret with `tls`"
+        )
 
 
 def trusted_until(look: Look) -> Millis | None:

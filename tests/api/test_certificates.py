@@ -165,6 +165,20 @@ def test_a_public_certificate_that_ends_with_a_staging_directory_says_why() -> N
     ]
 
 
+def test_a_host_that_shows_a_staging_certificate_is_a_problem() -> None:
+    staging = "https://acme-staging-v02.example.org/directory"
+    state = do(a_state(shop(Ingress(host=HOST))), replace(had(), source=staging))
+    assert told(state) == [
+        (
+            f"browsers reject the staging certificate of {HOST}: for visitors, set the real "
+            "`acme-directory` on all servers, or name a secret with `tls`"
+        )
+    ]
+    secret = SecretSpec(name="cert", digest=digest_of(PAIR))
+    spec = shop(Ingress(host=HOST, tls="cert"), secrets=(secret,))
+    assert told(do(state, ApplyApp(environment="default", spec=spec, contents=(PAIR,)))) == []
+
+
 def test_servers_that_were_told_of_different_directories_are_a_problem() -> None:
     state = do(State(), SetIssuer(directory=DIRECTORY))
     mine, other = digest_of_directory(DIRECTORY), digest_of_directory("https://other")
