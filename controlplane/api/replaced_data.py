@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from controlplane.api.nodes import listed
-from controlplane.state.former_folders import contents_of, covered, unnamed
+from controlplane.state.former_folders import contents_of, covered, without_name
 from controlplane.state.tables import Service, State
 from orb.data_folders import database_folders, written_folders
 from orb.ids import AppKey, ServiceKey
@@ -30,10 +30,10 @@ def notes_on_replaced_data(state: State, app: AppKey, spec: AppSpec) -> tuple[st
         if name in specs:
             found += _replaced(state, service, specs[name].task)
             found += _left_by_mode(state, service, specs[name])
-        elif added and unnamed(service):
+        elif added and without_name(service):
             found.append(
                 f"warning: if {name} is renamed, the new service does not get its data in volumes "
-                f"without a name: {listed([*unnamed(service)])}. {_STAYS}"
+                f"without a name: {listed([*without_name(service)])}. {_STAYS}"
             )
     return tuple(found)
 
@@ -60,7 +60,9 @@ def _replaced(state: State, service: Service, task: TaskSpec) -> Iterator[str]:
     others = {path for path, one in mounts.items() if one.kind is not MountKind.ANONYMOUS}
     if contents_of(service.spec.task, state.rules) != contents_of(task, state.rules):
         others |= covered(task, state.rules)  # older rules give up unnamed mounts with the image
-    former = {folder: "a volume without a name" for folder in unnamed(service) if folder in others}
+    former = {
+        folder: "a volume without a name" for folder in without_name(service) if folder in others
+    }
     name = service.key.service
     for old, what in _written(service.spec.task):
         paths = [path for path, one in mounts.items() if _is_same_storage(old, one)]

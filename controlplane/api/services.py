@@ -19,7 +19,7 @@ from controlplane.reconcilers.dependencies import awaited, unmet
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.unhealthy import fail_together, likely_causes
 from controlplane.routing.derive import names_of
-from controlplane.state.former_folders import unnamed
+from controlplane.state.former_folders import without_name
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.homes import is_spare_without_node
 from controlplane.state.last_tasks import has_completed_work
@@ -83,7 +83,7 @@ def service_view(look: Look, service: Service) -> ServiceView:
         rules=rule_views(service),
         traffic=traffic_view(look.state, look.proxies, service.key),
         troubles=troubles_of_service(look.proxies, service.key),
-        keeps=unnamed(service),
+        keeps=without_name(service),
     )
 
 

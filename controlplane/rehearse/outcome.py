@@ -8,7 +8,7 @@ from controlplane.rehearse.play import Course
 from controlplane.state import claims
 from controlplane.state.commands import Refused
 from controlplane.state.diffs import same
-from controlplane.state.former_folders import covered, unnamed, volumes_of_plugins
+from controlplane.state.former_folders import covered, volumes_of_plugins, without_name
 from controlplane.state.last_tasks import runs_once
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Service, State, Task
@@ -323,7 +323,7 @@ def _nameless_data(course: Course, fates: list[PlannedReplica]) -> Iterator[str]
         if then is not None:
             task = then.spec.task
             others = covered(task, course.after.rules).union(volumes_of_plugins(task))
-        if service is not None and (kept := [f for f in unnamed(service) if f not in others]):
+        if service is not None and (kept := [f for f in without_name(service) if f not in others]):
             verb = "leaves" if then is None else "keeps"
             yield f"{name} {verb} data on its node in volumes without a name: {_listed(kept)}"
 

@@ -150,6 +150,14 @@ def unnamed(service: Service) -> tuple[str, ...]:
     return tuple(folder for folder in service.keeps if folder not in plugins)
 
 
+def without_name(service: Service) -> tuple[str, ...]:
+    """Those of `unnamed` to tell users about. Agents know such a volume by the form of its name, so
+    they also report one that the manifest has taken over by that name."""
+    mounts = service.spec.task.container.mounts
+    named = {mount.target for mount in mounts if mount.kind is MountKind.VOLUME}
+    return tuple(folder for folder in unnamed(service) if folder not in named)
+
+
 def unnamed_in(service: Service, spec: TaskSpec, rules: int) -> tuple[str, ...]:
     """The folders of a service with data in unnamed volumes that another version with *spec* has
     too: its manifest mounts them, or the same image declares them."""

@@ -5,7 +5,9 @@ from dataclasses import replace
 import pytest
 
 from controlplane.api.changes import Changes
+from controlplane.api.look import Filter
 from controlplane.api.plan import Plans
+from controlplane.api.services import services
 from controlplane.state.commands import RegisterNode
 from orb.clock import SystemClock
 from orb.ids import NodeName, TaskId
@@ -45,10 +47,10 @@ def declared(key: str, driver: str = "", **options: str) -> Mount:
     return replace(volume(key), volume=VolumeSpec(name=key, driver=driver, driver_opts=options))
 
 
-async def running(mount: Mount, rules: int | None = None) -> Server:
+async def running(mount: Mount, rules: int | None = None, *, looks_unnamed: bool = False) -> Server:
     toy = Real(nodes=1)
     toy.state.rules = rules or toy.state.rules
-    keeps = ("/data",) if mount is UNNAMED else ()
+    keeps = ("/data",) if mount is UNNAMED or looks_unnamed else ()
     ready = Report(task=TaskId(0), state=TaskState.RUNNING, ready=True, keeps=keeps)
     toy.behaviour = lambda task: None if task.ready else replace(ready, task=task.id)
     server = Server(toy)
@@ -81,6 +83,15 @@ async def test_another_mount_at_the_same_path(old: Mount, what: str, new: Mount)
     assert await said(await running(old), db(new)) == [
         f"warning: db no longer gets its data at /data from {what}. {STAYS}"
     ]
+
+
+async def test_a_volume_that_was_given_its_name_is_no_longer_called_unnamed() -> None:
+    """Agents know such volumes by the form of their names, so they still report the folder."""
+    named = volume("data", "0123456789abcdef" * 4)
+    server = await running(named, looks_unnamed=True)
+    assert [view.keeps for view in services(await server.look(), Filter())] == [()]
+    assert await said(server, db(named)) == []
+    assert await said(server, replace(db(named), name="store")) == []
 
 
 async def test_a_renamed_service_with_an_unnamed_volume() -> None:
