@@ -39,6 +39,13 @@ def headers(signal: Signal) -> tuple[tuple[str, str], ...]:
     )
 
 
+def omits_headers(signal: Signal) -> bool:
+    """Whether `headers` leaves out a part of the variable."""
+    return len(headers(signal)) < sum(
+        bool(one.strip()) for one in setting(signal, "HEADERS").split(",")
+    )
+
+
 def tls_files(signal: Signal) -> list[bytes | None]:
     """The trusted authorities, and the client's key and certificate. Raises OSError."""
     paths = [setting(signal, name) for name in ("CERTIFICATE", "CLIENT_KEY", "CLIENT_CERTIFICATE")]

@@ -14,11 +14,13 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from orb.errors import InvalidInput
+from orb.logs import Logger
 from orb.metric_tables import ONE, Distribution, Family, Kind, Table
-from orb.otlp_settings import Signal, has_tls, headers, place_of, setting, tls_files
+from orb.otlp_settings import Signal, has_tls, headers, omits_headers, place_of, setting, tls_files
 from orb.passwords import discreet
 
 if TYPE_CHECKING:
+    from grpc import ChannelCredentials
     from opentelemetry.context import Context
     from opentelemetry.metrics import CallbackOptions, Meter, Observation
     from opentelemetry.sdk.metrics import MeterProvider
@@ -40,6 +42,11 @@ Reading = Callable[[], Iterable[tuple[float, Attributes]]]
 """Returns the current values of a gauge, by attributes. Called in a thread."""
 
 _TRACEPARENT: Final = re.compile(r"00-([0-9a-f]{32})-([0-9a-f]{16})-[0-9a-f]{2}")
+_NO_HEADERS: Final = (("user-agent", "orb"),)
+"""Without any, an exporter reads the variable itself, and logs a malformed header with its token.
+gRPC replaces this one."""
+
+log = Logger("telemetry")
 
 
 class Span(Protocol):
@@ -224,18 +231,34 @@ def _start(service: str, instance: str, endpoint: str) -> "Telemetry":
 def _connection(endpoint: str, signal: Signal) -> dict[str, Any]:
     """The arguments of an exporter. It would read the variables otherwise than `orb.otlp`: it fails
     at the compression `none`, and ignores a client's certificate without a private authority."""
-    from grpc import Compression, ssl_channel_credentials
+    from grpc import Compression
 
+    if omits_headers(signal):
+        log.warning("a header for the collector is left out: write name=value", of=signal.lower())
     is_gzip = setting(signal, "COMPRESSION").strip().lower() == "gzip"
-    tls = ssl_channel_credentials(*tls_files(signal)) if has_tls(endpoint) else None
+    tls = _credentials(signal) if has_tls(endpoint) else None
     return {
         "endpoint": endpoint,
         "insecure": tls is None,
         "credentials": tls,
-        "headers": headers(signal),
+        "headers": headers(signal) or _NO_HEADERS,
         "timeout": EXPORT_TIMEOUT_S,
         "compression": Compression.Gzip if is_gzip else Compression.NoCompression,
     }
+
+
+def _credentials(signal: Signal) -> "ChannelCredentials":
+    """Raises OSError, but only with a private authority: without one, programs have always started
+    whatever the client's files are."""
+    from grpc import ssl_channel_credentials
+
+    try:
+        return ssl_channel_credentials(*tls_files(signal))
+    except OSError as error:
+        if setting(signal, "CERTIFICATE"):
+            raise
+        log.warning("sends without the client's certificate", what=signal.lower(), why=error)
+        return ssl_channel_credentials()
 
 
 def start_with(

@@ -129,3 +129,27 @@ async def test_all_data_has_the_same_client_certificate_and_headers(
             sender.kill()
             await sender.wait()
     assert receiver.headers[:2] == [{"x-key": "a;b"}] * 2
+
+
+def log_of_start(endpoint: str, **variables: str) -> str:
+    """What a program logs that starts and ends with these variables."""
+    code = "import sys; from orb import telemetry; telemetry.start('s', 'i', sys.argv[1]).close()"
+    named = {**os.environ, **{PREFIX + name: value for name, value in variables.items()}}
+    words = [sys.executable, "-c", code, endpoint]
+    done = subprocess.run(words, env=named, check=True, timeout=60, capture_output=True, text=True)
+    return done.stderr
+
+
+@pytest.mark.parametrize("name", ["HEADERS", "TRACES_HEADERS"])
+def test_a_malformed_header_is_reported_without_its_token(name: str) -> None:
+    logged = log_of_start("http://127.0.0.1:1", **{name: "Authorization: Bearer hunter2"})
+    assert ("hunter2" in logged, "a header for the collector is left out" in logged) == (
+        False,
+        True,
+    )
+
+
+def test_a_program_starts_without_the_files_of_the_client(tmp_path: Path) -> None:
+    missing = str(tmp_path / "missing.pem")
+    logged = log_of_start("https://127.0.0.1:1", CLIENT_KEY=missing, CLIENT_CERTIFICATE=missing)
+    assert "sends without the client's certificate" in logged
