@@ -92,7 +92,7 @@ def undo(
     names, number = _unambiguous_arguments(scope, words)
     environment = scope.environment
     if only_plan:
-        plan = partial(_plan, environment, names, number, with_secrets=with_secrets)
+        plan = partial(_plan, environment, names, number, expected, with_secrets=with_secrets)
         show(scope.run(plan), output)
         return
     target = scope.run(lambda client: _target(client, environment, names, number))
@@ -126,12 +126,17 @@ async def _plan(
     environment: str,
     names: tuple[str, ...],
     number: int | None,
+    expected: int | None,
     client: "Client",
     *,
     with_secrets: bool,
 ) -> "PlanView":
-    """What the undo would change. Raises NotFound, InvalidInput."""
+    """What the undo would change. Raises NotFound, InvalidInput, Conflict."""
     app, services = await _find_app_and_services(client, environment, names)
+    if expected is not None:
+        query = Query(kind="releases", environment=environment, app=app, limit=1)
+        if found := await client.get(query):
+            check_expected(cast("ReleaseView", found[0]), expected)
     with _too_old_for(services):
         return await client.plan_undo(
             environment, app, number, with_secrets=with_secrets, services=services

@@ -97,3 +97,9 @@ def test_only_the_expected_release_is_undone(
     assert (refused.exit_code, undone(cluster)) == (1, [])
     assert orbctl("undo", *words, "-d", "--expect", "2").exit_code == 0
     assert [one.expected_release for one in cluster.asked("Undo")] == [2]
+
+
+def test_a_plan_is_refused_like_its_undo(orbctl: Orbctl) -> None:
+    result = orbctl("undo", "--plan", "--expect", "1")
+    assert (result.exit_code, result.stderr) == (1, orbctl("undo", "--expect", "1").stderr)
+    assert orbctl("undo", "--plan", "--expect", "2").output == orbctl("undo", "--plan").output
