@@ -35,6 +35,7 @@ class New(NamedTuple):
     place: ServerAddress
     may_be_old: bool = False
     """Whether the member with this name and address may still be the one to replace."""
+    may_remove: bool = False
 
 
 @click.group()
@@ -149,7 +150,7 @@ def replace(scope: Scope, *, old: str, new: str, yes: bool, timeout: float) -> N
             await _remove_old(client, view, old, str(chosen.place.client))
             click.echo(f"server {old} is removed")
         leaves = old if gone is not None and old != chosen.name else ""
-        joining = chosen._replace(may_be_old=begun and old == chosen.name)
+        joining = chosen._replace(may_be_old=begun and old == chosen.name, may_remove=yes)
         address = await _join_in_time(client, joining, leaves, timeout)
         listed = with_new(client.context, address, gone.address if gone else "")
         update_context(client.context, listed)
@@ -262,9 +263,13 @@ async def _join(client: "Client", new: New, leaves: str) -> str:
 
 
 def _is_former_learner(view: StatusView, new: New) -> bool:
-    """A dead learner looks like the one of an earlier attempt, until its successor answers."""
+    """A dead learner looks like the one of an earlier attempt, until its successor answers. Raises
+    Conflict without -y: a good learner looks the same if a former server returns."""
     found = _find(view, new.name)
-    return found is not None and found.role == "learner" and found.has_lost_folder
+    is_former = found is not None and found.role == "learner" and found.has_lost_folder
+    if is_former and not new.may_remove:
+        raise Conflict(f"{new.name} answers with another folder", remedy=_about_other_folder(new))
+    return is_former
 
 
 def _address_of(view: StatusView, new: New) -> str:

@@ -129,11 +129,15 @@ def test_a_context_keeps_a_server_that_answers(
     assert [one.servers for one in contexts.all_contexts()] == [(*dead, leader.address)]
 
 
-@pytest.mark.parametrize(("role", "removals"), [("learner", 1), ("follower", 0)])
+@pytest.mark.parametrize(
+    ("role", "words", "removals"),
+    [("learner", ["-y"], 1), ("learner", [], 0), ("follower", ["-y"], 0)],
+)
 def test_a_dead_learner_is_removed_once_its_successor_answers_at_its_address(
-    orbctl: Orbctl, cluster: FakeCluster, role: str, removals: int
+    orbctl: Orbctl, cluster: FakeCluster, role: str, words: list[str], removals: int
 ) -> None:
-    """The successor starts after the command. A voter is never removed without the question."""
+    """The successor starts after the command. It looks the same if a former server returns while a
+    good learner is silent, so nobody is removed without the question or -y."""
     leader = replace(a_server("s1", "leader"), version="0.2.0")
     dead = replace(a_server("s4", "learner", healthy=False), version="0.2.0")
 
@@ -147,5 +151,5 @@ def test_a_dead_learner_is_removed_once_its_successor_answers_at_its_address(
                 cluster.status = a_status(servers=(leader, replace(dead, healthy=True)))
 
     cluster.status, cluster.calls = a_status(servers=(leader, dead)), Calls()
-    result = orbctl("server", "replace", "s4", S4, "--timeout", "5s")
+    result = orbctl("server", "replace", "s4", S4, "--timeout", "5s", *words)
     assert (result.exit_code, len(cluster.asked("RemoveServer"))) == (1 - removals, removals)
