@@ -36,48 +36,45 @@ async def choose_runtime(
 ) -> tuple[Runtime, Made]:
     """The configured runtime and its network; its dependencies are imported only here."""
 
-    def network() -> Made:
-        made = make(config, clock, reporter, cluster_of(config.certs), _certificates(config))
-        clients = config.task_clients if config.close_task_ports else None
-        return replace(made, task_ports=TaskPorts(owner_of(config), config.data, clients))
-
-    made = network()
-    if config.runtime is RuntimeKind.DOCKER:
+    made = make(config, clock, reporter, cluster_of(config.certs), _certificates(config))
+    clients = config.task_clients if config.close_task_ports else None
+    made = replace(made, task_ports=TaskPorts(owner_of(config), config.data, clients))
+    is_auto = config.runtime is RuntimeKind.AUTO
+    if config.runtime is RuntimeKind.DOCKER or (is_auto and await _is_docker_used(config)):
         return _docker(config, address, made), made
     if config.runtime is RuntimeKind.FAKE:
         from agent.runtime.fake import FakeRuntime  # noqa: PLC0415 - loaded only if it is used
 
         return FakeRuntime(clock, directory=config.data), made
-    if config.runtime is RuntimeKind.AUTO:
-        if (docker := await _docker_if_used(config, address, made)) is not None:
-            return docker, made
-        made = network()  # the first one would keep asking the missing engine
     return _process(config, address, made), made
 
 
-async def _docker_if_used(config: AgentConfig, address: str, made: Made) -> Runtime | None:
-    """Docker if it ran tasks here before, or if no processes did and an engine answers. Also
+async def _is_docker_used(config: AgentConfig) -> bool:
+    """Whether Docker ran tasks here before, or no processes did and an engine answers. Also
     if that is Podman: the machine is meant for containers, so commands must not run on it."""
     left = previous_runtime(config.data)
     if left is RuntimeKind.PROCESS:
-        return None
-    runtime = _docker(config, address, made)
+        return False
+    check_extra("agent", f"`runtime = {config.runtime.value}`")
+    from agent.runtime.containers.engine import Engine  # noqa: PLC0415 - loaded only if it is used
+
+    engine = Engine(config.docker_host)
     seconds = KNOWN_DOCKER_SECONDS if left else AUTO_DOCKER_SECONDS
     remedy = "`runtime = process` has tasks run as processes instead"
     try:
         async with asyncio.timeout(seconds):
-            await runtime.facts()
+            await engine.version()  # not the facts: a broken plugin delays the list of volumes
     except WrongEngine as failure:
         log.warning("waiting for a Docker Engine", why=failure, remedy=remedy)
     except (RuntimeFailure, TimeoutError) as failure:
         why = str(failure) or f"no answer within {seconds:g} s"
-        if left is RuntimeKind.DOCKER:
-            log.warning("containers ran here: waiting for the engine", why=why, remedy=remedy)
-            return runtime
-        log.warning("no Docker Engine answers: tasks run as processes", why=why)
-        await runtime.close()
-        return None
-    return runtime
+        if left is not RuntimeKind.DOCKER:
+            log.warning("no Docker Engine answers: tasks run as processes", why=why)
+            return False
+        log.warning("containers ran here: waiting for the engine", why=why, remedy=remedy)
+    finally:
+        await engine.close()
+    return True
 
 
 def _docker(config: AgentConfig, address: str, made: Made) -> Runtime:

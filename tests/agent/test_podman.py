@@ -1,4 +1,4 @@
-"""A machine on which Podman or nobody answers in place of the Docker Engine."""
+"""A machine on which Podman or nobody answers in place of the Docker Engine, or that in part."""
 
 import json
 import socket
@@ -32,9 +32,19 @@ class Podman(BaseHTTPRequestHandler):
         pass
 
 
+class WithBrokenPlugin(Podman):
+    """A Docker Engine that does not list its volumes."""
+
+    def do_GET(self) -> None:
+        if self.path.endswith("/version"):
+            self.send_response(200)
+            self.end_headers()
+            self.wfile.write(json.dumps({"ApiVersion": "1.41", "Version": "20.10.24"}).encode())
+
+
 @pytest.fixture
-def host() -> Iterator[str]:
-    with ThreadingHTTPServer(("127.0.0.1", 0), Podman) as server:
+def host(request: pytest.FixtureRequest) -> Iterator[str]:
+    with ThreadingHTTPServer(("127.0.0.1", 0), getattr(request, "param", Podman)) as server:
         Thread(target=server.serve_forever, daemon=True).start()
         yield f"tcp://127.0.0.1:{server.server_port}"
         server.shutdown()
@@ -63,6 +73,14 @@ async def test_the_agent_names_the_reason_and_runs_no_processes(
         f"{host} belongs to Podman, which cannot replace the Docker Engine: install Docker, or set "
         "`docker-host`"
     )
+
+
+@pytest.mark.parametrize("host", [WithBrokenPlugin], indirect=True)
+async def test_an_engine_is_used_although_it_lists_no_volumes(tmp_path: Path, host: str) -> None:
+    runtime = await chosen(tmp_path, host, "auto")
+    await runtime.close()
+
+    assert runtime.name == "docker"
 
 
 async def test_a_timeout_is_logged_as_the_reason(
