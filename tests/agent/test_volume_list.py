@@ -9,6 +9,7 @@ from typing import Any
 import docker
 import pytest
 
+from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers import volume_list
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.volume_list import all_volumes, other_than
@@ -64,6 +65,20 @@ async def test_otherwise_the_engine_lists_all(point: str, version: str, kind: st
     listed = await all_volumes(Listing(version), lambda: table)
 
     assert listed == [{"Name": name, "Labels": {}} for name in NAMES]
+
+
+async def test_a_list_that_fails_points_to_the_plugins() -> None:
+    class Silent(Listing):
+        async def read(self, *_given: Any, **_: Any) -> Any:
+            raise RuntimeFailure("the engine does not answer", temporary=True)
+
+    with pytest.raises(RuntimeFailure) as failure:
+        await all_volumes(Silent("1.45"))
+
+    assert (str(failure.value), failure.value.temporary) == (
+        "the engine does not answer; a volume plugin can hold up its list of volumes",
+        True,
+    )
 
 
 def test_the_filter_leaves_out_exactly_the_given_names() -> None:

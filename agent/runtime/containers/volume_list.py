@@ -11,6 +11,7 @@ from functools import partial
 from os.path import exists
 from typing import Final
 
+from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.engine import Engine, at_least
 from agent.runtime.containers.volume_places import Volume
 from agent.runtime.lookups import Lookups
@@ -31,7 +32,11 @@ async def all_volumes(engine: Engine, table: Callable[[], str] = mount_table) ->
     api = await engine.connect()
     hanging = [] if at_least(api.api_version, ALWAYS_LISTS) else await _hanging(table())
     filters = {"name": f"^{other_than(hanging)}"} if hanging else None
-    listed = (await engine.read(api.volumes, filters))["Volumes"] or ()
+    try:
+        listed = (await engine.read(api.volumes, filters))["Volumes"] or ()
+    except RuntimeFailure as failure:
+        why = f"{failure}; a volume plugin can hold up its list of volumes"
+        raise RuntimeFailure(why, temporary=failure.temporary, status=failure.status) from failure
     return [*listed, *({"Name": name, "Labels": None} for name in hanging)]
 
 
