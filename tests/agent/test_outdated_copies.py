@@ -21,9 +21,12 @@ WARNING = (
 
 def trouble_of(top: Path, used: str, volume: Volume, mount: Volume = WRITES, end: str = "") -> str:
     """The warning if a container has the folder *used* at /data, and the engine is in `new`."""
-    for folder in (used, "new/volumes/db/_data", "new/orb-volumes/db", "proc/7/root"):
+    for folder in (used, "new/volumes/db/_data", "new/orb-volumes/db", "proc/7/root", "proc/5"):
         (top / folder).mkdir(parents=True, exist_ok=True)
     (top / "proc/7/root/data").symlink_to(top / used)
+    (top / "proc/7/status").write_text("Name:\tdb\nPid:\t7\nPPid:\t5\n")
+    if not (top / "proc/5/root").exists():
+        (top / "proc/5/root").symlink_to("/")
     line = f"9 8 254:0 /{used}{end} /data rw,relatime master:4 - ext4 /dev/vda rw\n"
     (top / "proc/7/mountinfo").write_text(line)
     listed = {"Name": "db", "Driver": "local", "Mountpoint": f"{top}/new/volumes/db/_data"}
@@ -66,6 +69,14 @@ def test_a_folder_of_ours_is_compared_with_what_the_next_task_gets(
 ) -> None:
     volume = {"Options": {"device": f"{tmp_path}/{device}/orb-volumes/db"}}
     assert trouble_of(tmp_path, f"{used}/orb-volumes/db", volume) == told
+
+
+def test_a_new_disk_that_the_agent_does_not_see_is_no_danger(tmp_path: Path) -> None:
+    for_engine = tmp_path / f"proc/5/root{tmp_path}/new"
+    for_engine.parent.mkdir(parents=True)
+    for_engine.symlink_to(tmp_path / "disk")
+
+    assert trouble_of(tmp_path, "disk/volumes/db/_data", {}) == ""
 
 
 @pytest.mark.parametrize(

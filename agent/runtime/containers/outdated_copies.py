@@ -26,6 +26,7 @@ _OF_VOLUME: Final = re.compile(
     rf".*/(?:volumes/([^/]+)/_data|{VOLUMES_FOLDER}/([^/]+))(//deleted)?"
 )
 """The mounted folder of a whole volume, with its name. A `subpath` has another end."""
+_PARENT: Final = re.compile(rb"^PPid:\s*(\d+)", re.MULTILINE)
 
 log = Logger("volumes")
 
@@ -66,7 +67,7 @@ class OutdatedCopies:
             name
             for process, folders in expected.items()
             for name, used in _mounted(self._proc, process)
-            if name in folders and _is_elsewhere(used, folders[name])
+            if name in folders and _is_elsewhere(self._proc, process, used, folders[name])
         }
         trouble = _message(sorted(names)) if names else ""
         if trouble and trouble != self.trouble:
@@ -93,10 +94,13 @@ def _mounted(proc: Path, process: int) -> Iterator[tuple[str, Path]]:
             yield found[1] or found[2], proc / f"{process}/root{point}"
 
 
-def _is_elsewhere(used: Path, folders: Sequence[Path]) -> bool:
-    """Whether *used* is none of the existing folders. The agent may see none of the engine's."""
+def _is_elsewhere(proc: Path, process: int, used: Path, folders: Sequence[Path]) -> bool:
+    """Whether *used* is none of the existing folders, as the parent of the container sees them:
+    an agent with private mounts may see the former disk at their paths."""
     with contextlib.suppress(OSError):  # also if the container has just ended
-        there = [folder for folder in folders if folder.is_dir()]
+        parent = _PARENT.search((proc / f"{process}/status").read_bytes())
+        seen = [proc / f"{int(parent[1])}/root{folder}" for folder in folders] if parent else []
+        there = [folder for folder in seen if folder.is_dir()]
         return bool(there) and not any(map(used.samefile, there))
     return False
 
