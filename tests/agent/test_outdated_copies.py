@@ -5,9 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from agent.runtime.base import Running
+from agent.runtime.base import Running, RuntimeFailure
+from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.outdated_copies import OutdatedCopies
-from agent.runtime.containers.volume_places import NOT_PRUNED, Volume
+from agent.runtime.containers.volume_places import NOT_PRUNED, Volume, remove_former
 from orb.ids import TaskId
 
 WRITES = {"Name": "db", "RW": True}
@@ -97,3 +98,18 @@ def test_other_mounts_are_no_danger(
     tmp_path: Path, used: str, volume: Volume, mount: Volume
 ) -> None:
     assert trouble_of(tmp_path, used, volume, mount) == ""
+
+
+async def test_a_task_waits_if_the_engine_keeps_the_volume_of_the_former_folder() -> None:
+    def remove(name: str) -> None:
+        raise RuntimeFailure(f"remove {name}: volume has active mounts", status=500)
+
+    engine = Engine("unix:///nowhere")
+    with pytest.raises(RuntimeFailure) as failure:
+        await remove_former(engine, remove, "db")
+    await engine.close()
+
+    assert (str(failure.value), failure.value.temporary) == (
+        "remove db: volume has active mounts; if that lasts, restart the Docker Engine",
+        True,
+    )

@@ -165,6 +165,10 @@ async def remove_former(engine: Engine, remove: Callable[[str], object], name: s
             with contextlib.suppress(docker.errors.NotFound):
                 await engine.change(remove, name)
         except RuntimeFailure as failure:
+            if failure.status == HTTPStatus.INTERNAL_SERVER_ERROR:
+                # After a live restore, Docker 20.10 counts the mounts of containers that ended.
+                why = f"{failure}; if that lasts, restart the Docker Engine"
+                raise RuntimeFailure(why, temporary=True) from failure
             if failure.status != HTTPStatus.CONFLICT:
                 raise
         else:
