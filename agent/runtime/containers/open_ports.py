@@ -169,10 +169,13 @@ class Openings:
     def check(self, saved: str) -> None:
         """Schedule all rules for the next `open` if *saved*, the current firewall, lacks some:
         other programs may have deleted them, or restored older ones. An engine that restarts puts
-        its own before them."""
+        its own before them. Redirections of an earlier agent go too: `close-task-ports` does not
+        cover them, and another container may get their address."""
         has_all = _count(saved, self._chain) >= _count(self._in_force, self._chain) + JUMPS
         is_current = redirections(saved, self._chain) == redirections(self._in_force, self._chain)
-        if not (has_all and is_current and is_behind_people(saved, self._chain)):
+        if not is_current:
+            self._in_force = PUT_AGAIN
+        elif not (has_all and is_behind_people(saved, self._chain)):
             self._in_force = self._in_force and PUT_AGAIN
 
     @property
