@@ -18,12 +18,11 @@ def place(room: Room, request: PlacementRequest, count: int) -> list[int]:
     is_updated = bool(
         request.current_nodes and request.demand.per_node_max
     )  # on its own node, it adds no replica
-    is_unlimited = request.needs_own_volumes and not request.demand.per_node_max
     if (
         count > ONE_BY_ONE_MAX
         and request.home is None
         and request.cordoned_node is None
-        and not (is_updated or is_unlimited)
+        and not is_updated
     ):
         return _place_at_once(room, request, count)
     at = reachable(room, request)

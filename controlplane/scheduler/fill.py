@@ -81,7 +81,8 @@ def _shortlist(
 def _capacities(room: Room, request: PlacementRequest, rows: Ints, count: int) -> Ints:
     """How many tasks each of *rows* could take, at most *count*."""
     demand = request.demand
-    most: Ints = np.full(len(rows), 1 if demand.ports else count, np.int64)
+    is_single = demand.ports or request.needs_own_volumes
+    most: Ints = np.full(len(rows), 1 if is_single else count, np.int64)
     for place, needed in room.candidates.needs(demand).places:
         if needed:
             np.minimum(most, room.free.table[place, rows] // needed, out=most)

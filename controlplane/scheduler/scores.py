@@ -16,14 +16,19 @@ from controlplane.scheduler.room import NEVER, Room
 
 def neighbour_counts(room: Room, request: PlacementRequest) -> Ints | None:
     """The number of tasks of the service's other replicas on each row; None if there are none."""
-    neighbours = room.neighbours(request)
-    if not neighbours and not request.sibling_volumes:
+    if not request.sibling_volumes and not room.neighbours(request):
         return None
-    counts: Ints = np.zeros(len(room.candidates.names), np.int64)
-    counts[list(neighbours)] = list(neighbours.values())
+    counts = _running(room, request)
     if users := request.sibling_volumes:
         rows = [*map(room.candidates.row_of.__getitem__, users)]
         counts[rows] = np.maximum(counts[rows], [*users.values()])
+    return counts
+
+
+def _running(room: Room, request: PlacementRequest) -> Ints:
+    neighbours = room.neighbours(request)
+    counts: Ints = np.zeros(len(room.candidates.names), np.int64)
+    counts[list(neighbours)] = list(neighbours.values())
     return counts
 
 
@@ -54,6 +59,8 @@ def best(room: Room, request: PlacementRequest, mask: Mask, at: slice) -> int | 
         for groups in room.candidates.groups(request.demand.spread):
             mask = _fewest(group_counts(groups, counts)[groups.code[at]], mask)
         mask = _fewest(counts[at], mask)
+        if request.sibling_volumes:  # rather a copy that is not in use
+            mask = _fewest(_running(room, request)[at], mask)
     keys = np.where(mask, room.keys(request.demand)[at], NEVER)
     place = int(keys.argmin()) if len(keys) else 0
     return at.start + place if len(keys) and keys.item(place) < NEVER else None

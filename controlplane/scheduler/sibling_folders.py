@@ -49,8 +49,9 @@ def why_shared(_: Room, __: PlacementRequest, rows: Sequence[int]) -> list[tuple
     return [("its volume there has the data of another replica", len(rows))]
 
 
-def add_node(_: Room, request: PlacementRequest, __: int) -> str:
-    """The safe change, and the one that allows sharing."""
-    if request.demand.per_node_max or request.demand.ports:
-        return "add a node that suits it"
+def add_node(room: Room, request: PlacementRequest, row: int) -> str:
+    """The safe change, and the one that allows sharing. Where a limit or a port excludes the row
+    too, it has the words of that rule, so that they appear once."""
+    if row in room.neighbours(request) and (request.demand.per_node_max or request.demand.ports):
+        return "add a node that suits it" if request.demand.per_node_max else "add a node"
     return "add a node that suits it, or set `max_replicas_per_node: 2` if both may write to it"

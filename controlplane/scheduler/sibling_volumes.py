@@ -3,13 +3,14 @@ scaled away or between two tasks. Their nodes look empty, and have a volume of t
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
-from functools import cache, cached_property
+from functools import cache, cached_property, partial
 from typing import NamedTuple
 
 from controlplane.scheduler.placement_request import PlacementRequest
 from controlplane.state import last_uses
+from controlplane.state.last_tasks import has_completed_work
 from controlplane.state.records import Use
-from controlplane.state.tables import State
+from controlplane.state.tables import Node, State
 from orb.ids import NodeName, ReplicaKey, ServiceKey
 
 
@@ -27,6 +28,7 @@ class SiblingVolumes:
     def __init__(self, state: State) -> None:
         self._state = state
         self._users = cache(self._count_users)
+        self._takes_turns = cache(partial(_takes_turns, state))
 
     def keep_away(self, waiting: Iterable[PlacementRequest]) -> None:
         """Tell the requests of new replicas where the others have their data. One that has served
@@ -43,22 +45,23 @@ class SiblingVolumes:
         state, service = self._state, member.service
         tasks = [state.tasks[task] for task in member.tasks]
         spec = state.spec_of(tasks[0]) if tasks else state.services[service].spec.task
+        keys = [member.replica] if member.replica else [task.replica for task in tasks]
+        may_share = any(one.demand.per_node_max > 1 for one in (request, *request.companions))
         for data in last_uses.named(ReplicaKey(*service, 1), spec):
             volume = Volume(data.reported, data.key.partition(" ")[2])
             if users := self._users(service, volume):
                 known = request.sibling_volumes
                 request.sibling_volumes = {**known, **users} if known else users
-                numbers = {task.replica.number for task in tasks}
-                request.needs_own_volumes |= self._needs_own(member, volume, numbers)
+                if member.demand.per_node_max == 1 or not may_share:
+                    request.needs_own_volumes |= self._needs_own(member, volume, keys)
 
-    def _needs_own(self, member: PlacementRequest, volume: Volume, numbers: set[int]) -> bool:
+    def _needs_own(self, member: PlacementRequest, volume: Volume, keys: list[ReplicaKey]) -> bool:
         """Whether it must rather wait than share a copy: a node takes only one replica, or each has
-        had its own, and one of *numbers* on a removed node. Else replicas may share a node."""
-        limit = member.demand.per_node_max
-        if limit == 1 or member.demand.ports:
-            return True
+        had its own, and all of *keys* on removed nodes. Else replicas may share a node."""
+        if member.demand.per_node_max or member.demand.ports:
+            return not self._takes_turns(member.service)
         lost = self._lost.get(volume, {}).values()
-        if limit or not any(there & numbers for there in lost):
+        if {key.number for key in keys}.difference(*lost):
             return False
         return {*self._users(member.service, volume).values(), *map(len, lost)} == {1}
 
@@ -71,10 +74,18 @@ class SiblingVolumes:
         homes = Counter(replica.home for replica in state.replicas_in(service))
         counts = {
             node.name: sum(one == volume for one, _ in _uses(node.used)) or homes[node.name]
-            for node in state.nodes.values()
-            if volume.reported in node.facts.volumes
+            for node in self._nodes_with[volume.reported]
         }
         return {name: count for name, count in counts.items() if count}
+
+    @cached_property
+    def _nodes_with(self) -> dict[str, list[Node]]:
+        """The nodes that report each volume. Searching for each service would be quadratic."""
+        found: dict[str, list[Node]] = {}
+        for node in self._state.nodes.values():
+            for volume in node.facts.volumes:
+                found.setdefault(volume, []).append(node)
+        return found
 
     @cached_property
     def _lost(self) -> dict[Volume, dict[NodeName, set[int]]]:
@@ -84,6 +95,13 @@ class SiblingVolumes:
             for volume, number in _uses(node.used):
                 found.setdefault(volume, {}).setdefault(name, set()).add(number)
         return found
+
+
+def _takes_turns(state: State, key: ServiceKey) -> bool:
+    """Whether its replicas do some work and end, so that they use a node one after the other."""
+    spec = state.services[key].spec
+    tasks = (task for one in state.replicas_in(key) for task in state.tasks_in(one.key))
+    return spec.is_job or any(has_completed_work(spec, task) for task in tasks)
 
 
 def _uses(used: Iterable[Use]) -> Iterator[tuple[Volume, int]]:

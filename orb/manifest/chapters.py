@@ -182,6 +182,7 @@ VOLUMES: Final = (
     "A volume that Compose has created [can be used with its data](moving.md).",
     "A new replica counts the others with data on a node as running there, also those that are",
     "scaled away. With `max_replicas_per_node: 1`, it waits rather than take the copy of one.",
+    "It also waits with a host port. Replicas that complete, as in a job, take turns instead.",
     "Each node has its own volume of a name. Replicas on the same node share it. Replicas on other",
     "nodes have other data, and requests go to all of them. So run a single replica of a database,",
     "or use the replication of the database. Replicas with data on several nodes stay there if a",

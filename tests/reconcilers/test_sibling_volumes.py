@@ -4,26 +4,33 @@ from dataclasses import replace
 
 import pytest
 
+from controlplane.reconcilers import decide
 from controlplane.scheduler import schedule
 from controlplane.state.commands import DeleteApp, RegisterNode, RemoveNode
 from controlplane.state.homes import tracked_volumes
 from controlplane.state.tables import Task
+from controlplane.state.view import View
 from orb.ids import NodeName
-from orb.spec import Placement, ServiceSpec
+from orb.lifecycle import ReleaseStatus, TaskState
+from orb.spec import Dependency, Mode, Placement, Port, PublishMode, RestartCondition, ServiceSpec
 from orb.work import Report
 from tests.factories import a_service_spec, a_volume, some_facts
 from tests.reconcilers.settling import failed, scaled
+from tests.reconcilers.test_cost_of_renames import calls as calls_of
 from tests.reconcilers.test_down_in_pause import SHOP
 from tests.reconcilers.test_joiners import Real
 from tests.reconcilers.test_spare_replicas import sidecar
 
 DB = a_service_spec("db", replicas=3, mounts=(a_volume(),))
 BACKUP = a_service_spec("backup", replicas=3, mounts=(a_volume(),))
+PORT = Port(target=80, published=80, mode=PublishMode.HOST)
+WITH_PORT = replace(DB, task=replace(DB.task, ports=(PORT,)))
 WITH_SIDECAR = (a_service_spec("db", replicas=3), sidecar("side:1", a_volume()))
 
 
-def limited(most: int) -> ServiceSpec:
-    return replace(DB, task=replace(DB.task, placement=Placement(max_replicas_per_node=most)))
+def limited(most: int, service: ServiceSpec = DB) -> ServiceSpec:
+    placement = Placement(max_replicas_per_node=most)
+    return replace(service, task=replace(service.task, placement=placement))
 
 
 class Cluster(Real):
@@ -134,3 +141,78 @@ def test_replicas_that_have_shared_their_nodes_do_not_wait() -> None:
     cluster.lose("n2")
     cluster.scale((DB,), 1, 3)
     assert cluster.places() == ["n1"] * 3
+
+
+def completes(task: Task) -> Report | None:
+    is_running = task.state is TaskState.RUNNING
+    return Report(task=task.id, state=TaskState.STOPPED, exit_code=0) if is_running else None
+
+
+@pytest.mark.parametrize("service", [limited(1), WITH_PORT])
+@pytest.mark.parametrize("mode", [Mode.REPLICATED_JOB, Mode.REPLICATED])
+def test_work_that_ends_takes_turns_on_a_node(service: ServiceSpec, mode: Mode) -> None:
+    once = replace(service, restart=replace(service.restart, condition=RestartCondition.NONE))
+    cluster = Cluster(nodes=2, behaviour=completes)
+    cluster.scale((replace(once, mode=mode),), 5)
+    assert (cluster.living(), cluster.release()) == ([], (1, ReleaseStatus.DONE, ""))
+
+
+def test_further_replicas_do_not_wait_with_it() -> None:
+    cluster = without_n2(DB, nodes=3)
+    cluster.scale((DB,), 6)
+    assert sorted(cluster.places(6)) == ["n1"] * 3 + ["n3"] * 3
+
+
+def test_an_unused_copy_comes_before_that_of_a_running_replica() -> None:
+    cluster = Cluster(nodes=3)
+    cluster.scale((replace(DB, mode=Mode.GLOBAL),), 1)
+    cluster.lose("n2")
+    cluster.run(4)
+    cluster.scale((DB,), 2)
+    assert cluster.places() == ["n1", "n3"]
+
+
+def test_it_also_waits_for_a_sidecar_that_has_no_task_yet() -> None:
+    db, side = WITH_SIDECAR
+    services = (db, replace(side, depends_on=(Dependency(service="db"),)))
+    cluster = without_n2(*services, nodes=3)
+    cluster.do(DeleteApp(app=SHOP))
+    cluster.run(20, 2_000)
+    cluster.scale(services, 3)
+    assert cluster.places() == ["n1", "-", "n3"]
+
+
+@pytest.mark.parametrize("services", [(limited(1),), (WITH_PORT,), (DB, BACKUP), WITH_SIDECAR])
+def test_the_remedy_works_without_a_further_node(services: tuple[ServiceSpec, ...]) -> None:
+    cluster = without_n2(*services, nodes=3)
+    cluster.scale(services, 2)
+    (why,) = {*schedule(cluster.state, cluster.now).pending.values()}
+    assert why.partition("To place it: ")[2] == (
+        "add a node that suits it, or set `max_replicas_per_node: 2` if both may write to it."
+    )
+    cluster.scale((limited(2, services[0]), *services[1:]), 2)
+    assert cluster.places() == ["n1", "n3"]
+
+
+@pytest.mark.parametrize(
+    ("service", "remedy"), [(limited(1), "add a node that suits it."), (WITH_PORT, "add a node.")]
+)
+def test_with_a_replica_on_each_node_only_another_helps(service: ServiceSpec, remedy: str) -> None:
+    cluster = Cluster(nodes=2)
+    cluster.scale((service,), 3)
+    (why,) = schedule(cluster.state, cluster.now).pending.values()
+    assert why.partition("To place it: ")[2] == remedy
+
+
+def test_replicas_with_a_host_port_are_placed_at_once() -> None:
+    def calls(service: ServiceSpec) -> int:
+        cluster = Cluster(nodes=100)
+        cluster.scale((service,), 1)
+        cluster.apply_app(scaled(service, 100))
+        view = View(state=cluster.state, heard=cluster.heard, leading_since=cluster.leading_since)
+        for _ in range(3):
+            cluster.apply_all(decide(view, cluster.now))
+        assert len(cluster.state.unplaced) == 99
+        return calls_of(lambda: schedule(cluster.state, cluster.now))
+
+    assert calls(WITH_PORT) < 1.2 * calls(limited(1))

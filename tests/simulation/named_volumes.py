@@ -43,7 +43,10 @@ def waits_for_own_volume(state: State, task: Task, node: Node) -> bool:
         return False
     names = {f"{key.environment}.{key.app}.{one}" for one in spec.local_volumes}
     lost = {use.key.partition(" ")[0] for one in state.removed_nodes.values() for use in one.used}
-    is_single = spec.placement.max_replicas_per_node == 1 or bound_paths.host_ports(spec)
+    most = spec.placement.max_replicas_per_node
+    is_single = most == 1 or bound_paths.host_ports(spec)
+    if most > 1 or (is_single and state.services[key.owner].spec.is_job):
+        return False
     if not is_single and not any(f"{name}/{key.number}" in lost for name in names):
         return False
     is_home = any(one.home == node.name for one in state.replicas_in(key.owner))
