@@ -4,7 +4,7 @@ Everything is derived from the state in each pass. A victim records the task tha
 (`Task.makes_room_for`), so the next pass finds the reservation and stops no further task.
 """
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
@@ -182,7 +182,8 @@ class Preemption:
         """The victims that make room for one task of *request*, and their row; None if that is
         impossible.
 
-        Uses the lowest sufficient level, and the node with the fewest victims.
+        Uses the lowest sufficient level, and the node with the fewest victims. The only replica of
+        a service is not spared at the cost of all replicas of another one.
         """
         room, suits = self._room, suitable(self._room, request, at)
         for threshold, level in enumerate(self._levels):
@@ -197,7 +198,10 @@ class Preemption:
             if mask.any():
                 mask &= self._is_least(request, mask, at, threshold)
                 several = self._fewest(request, mask, at, threshold)
-                return min(filter(None, (found, several)), key=lambda each: len(each[0]))
+                found = min(filter(None, (found, several)), key=lambda each: len(each[0]))
+                spares_single = level % 2 == 0 and level + 1 in self._levels
+                if not (spares_single and _has_whole_service(room.state, found[0])):
+                    return found
         return None
 
     def spares(self, request: PlacementRequest) -> bool:
@@ -321,6 +325,13 @@ def _ties_of(state: State, key: ServiceKey) -> tuple[int, AppKey | None]:
         return 4 + is_alone, key.owner if is_spared(state, key, key) else None
     has_one_run = service is not None and service.spec.restart.condition is RestartCondition.NONE
     return 2 * has_one_run + is_alone, None
+
+
+def _has_whole_service(state: State, victims: list[Victim]) -> bool:
+    """Whether all replicas of a service are among them."""
+    counts = Counter(state.tasks[each.task].replica.owner for each in victims)
+    specs = ((state.services[key].spec, n) for key, n in counts.items() if key in state.services)
+    return any(not spec.is_global and n >= spec.replicas for spec, n in specs)
 
 
 def _covers(victims: list[Victim], short: list[tuple[int, int]]) -> bool:

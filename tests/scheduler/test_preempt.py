@@ -3,6 +3,8 @@
 from collections.abc import Mapping
 from dataclasses import replace
 
+import pytest
+
 from controlplane.scheduler import schedule
 from controlplane.state.apply import apply
 from controlplane.state.commands import AssignTasks, Batch, Entry, ReportTasks, StopTasks
@@ -85,6 +87,28 @@ def test_it_is_also_spared_if_another_node_has_a_replica_with_siblings() -> None
     )
 
     assert decide_and_apply(state) == ([], [21])
+
+
+@pytest.mark.parametrize(("replicas", "victims"), [(2, [1]), (3, [3, 2])])
+def test_it_is_not_spared_for_all_replicas_of_another(replicas: int, victims: list[int]) -> None:
+    single = a_service_spec("single", replicas=1, needs=some_resources(cpus=2, memory_mib=1))
+    several = a_service_spec(
+        "several", replicas=replicas, needs=some_resources(cpus=1, memory_mib=1)
+    )
+    state = a_state_with(
+        a_node("n1", cpus=4),
+        a_node("n2", cpus=1),
+        a_service("single", spec=single),
+        a_service("several", spec=several),
+        a_kind("high", 2, HIGH),
+        a_task(1, "single/1", node="n1"),
+        a_task(2, "several/1", node="n1"),
+        a_task(3, "several/2", node="n1"),
+        *([a_task(4, "several/3", node="n2")] if replicas == 3 else []),
+        a_task(5, "high/1", priority=HIGH),
+    )
+
+    assert decide_and_apply(state) == ([], victims)
 
 
 def test_a_global_service_does_not_count_as_a_single_replica() -> None:
