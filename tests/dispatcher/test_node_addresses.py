@@ -14,6 +14,7 @@ from orb.errors import InvalidInput
 from orb.spec import Resources
 from orb.v1 import agent_pb2 as pb
 from orb.work import NodeFacts
+from tests.serving import Agent, serve, until
 
 FACTS = NodeFacts(name="n1", address="n1.lan", os="linux", arch="amd64", capacity=Resources(1, 1))
 
@@ -73,3 +74,17 @@ def test_agents_that_reconnect_and_lose_messages_end_with_the_addresses_of_the_l
 def test_facts_with_wrong_addresses_are_refused(ips):
     with pytest.raises(InvalidInput, match="n1 reports invalid IP addresses, or more than 16"):
         checked_facts(replace(FACTS, ips=ips), "n1")
+
+
+def test_a_connected_agent_hears_of_a_node_that_joins(tmp_path):
+    async def story(served):
+        closing, other = Agent(served, ips=("10.0.0.1",)), Agent(served, "n2", ips=("10.0.0.2",))
+        await closing.connect(node_addresses=checksum_of(()))
+        await until(lambda: "n1" in served.state.nodes)
+        await other.connect()
+        known = set()
+        while known != {"10.0.0.1", "10.0.0.2"}:
+            known.update((await closing.hear("node_addresses")).node_addresses.add)
+        assert "node_addresses" not in await other.unheard()
+
+    serve(tmp_path, story)

@@ -29,6 +29,21 @@ def test_interfaces_of_the_machine_count_and_those_of_containers_do_not() -> Non
     assert done.stdout.split() == [f"192.0.2.{number + 1}" for number in range(len(OWN))]
 
 
+@pytest.mark.skipif(os.geteuid() != 0, reason="a network of its own needs root")
+def test_a_node_names_its_own_address_and_15_others_from_which_it_may_send() -> None:
+    ip = required("ip")
+    cards = {"docker0": ["172.17.0.1"], "eth0": [f"192.0.2.{last}" for last in range(10, 30)]}
+    steps = [f"{ip} link set lo up", *(f"{ip} link add {name} type bridge" for name in cards)]
+    steps += [f"{ip} address add {one} dev {name}" for name in cards for one in cards[name]]
+    show = "from agent.network.addresses import sending_addresses as of; print(*of('192.0.2.29'))"
+    script = " && ".join([*steps, f'"$0" -c "{show}"'])
+    command = [required("unshare"), "--net", "sh", "-c", script, sys.executable]
+
+    done = subprocess.run(command, capture_output=True, text=True, check=True)
+
+    assert done.stdout.split() == ["192.0.2.29", *cards["eth0"][:15]]
+
+
 FREE = """
 import socket
 from types import SimpleNamespace
