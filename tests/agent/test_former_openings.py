@@ -38,3 +38,14 @@ async def test_an_agent_that_redirects_nothing_removes_them(
     openings.check(saved)
     await openings.open()
     assert firewall.texts == written
+
+
+async def test_those_of_a_container_stay_until_the_engine_shows_it() -> None:
+    """Its task keeps its ports meanwhile, so other nodes send requests there."""
+    chain, firewall = chain_of(OWNER), Remembering()
+    openings = Openings(OWNER, ADDRESS, firewall)
+    openings.check(rules(chain, ADDRESS, [*FORMER, Opening("172.18.0.5", 9000, 61_001)]))
+    slow = {"172.18.0.4"}
+    for unseen in (slow, slow, set(), slow):  # at last, another container has the address
+        await openings.open(unseen)
+    assert firewall.texts == (rules(chain, ADDRESS, FORMER), rules(chain, ADDRESS, []))

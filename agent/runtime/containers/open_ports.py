@@ -96,6 +96,8 @@ class Openings:
         self._firewall = firewall
         self._containers: dict[str, _Container] = {}
         self._in_force = ""
+        self._inherited: list[Opening] = []
+        """Those that an earlier agent has left in the firewall."""
 
     @property
     def have_changed(self) -> bool:
@@ -143,9 +145,14 @@ class Openings:
         are_watched = all(one.protocol == "tcp" and one.container < EPHEMERAL for one in ports)
         return replace(running, ports=ports, ports_unused=bool(ports) and is_quiet and are_watched)
 
-    async def open(self) -> None:
-        """Redirect all found ports, and remove outdated redirections."""
+    async def open(self, unseen: Collection[str] = ()) -> None:
+        """Redirect all found ports, and remove outdated redirections. Those of an earlier agent
+        stay for *unseen*, the addresses of containers that the engine has not shown yet: other
+        nodes still use their ports."""
         found = [opening for one in self._containers.values() for opening in one.openings]
+        self._inherited = [one for one in self._inherited if one.address in unseen]
+        taken = {one.host for one in found}
+        found += [one for one in self._inherited if one.host not in taken]
         text = rules(self._chain, self._address, sorted(found, key=lambda each: each.host))
         if self._is_local or text == self._in_force or not (found or self._in_force):
             return
@@ -172,8 +179,15 @@ class Openings:
         its own before them. Redirections of an earlier agent go too: `close-task-ports` does not
         cover them, and another container may get their address."""
         has_all = _count(saved, self._chain) >= _count(self._in_force, self._chain) + JUMPS
-        is_current = redirections(saved, self._chain) == redirections(self._in_force, self._chain)
-        if not is_current:
+        there = redirections(saved, self._chain)
+        if not self._in_force:
+            led = ((at, host, *to.rpartition(":")) for (at, _, host), to in there.items())
+            self._inherited = [
+                Opening(address, int(port), host)
+                for at, host, address, _, port in led
+                if at == self._address and port.isdigit()
+            ]
+        if there != redirections(self._in_force, self._chain):
             self._in_force = PUT_AGAIN
         elif not (has_all and is_behind_people(saved, self._chain)):
             self._in_force = self._in_force and PUT_AGAIN

@@ -248,7 +248,8 @@ class DockerRuntime:
             await self._rules.check(found.values(), shown, self._route_of)
         if self._openings:
             self._openings.keep(known)
-            await self._openings.open()
+            unseen = (networks_of(one) for one in found.values() if one["Id"] not in self._shown)
+            await self._openings.open({at["IPAddress"] for one in unseen for at in one.values()})
         return [running for running in seen if running is not None]
 
     def changes(self) -> AsyncIterator[None]:
