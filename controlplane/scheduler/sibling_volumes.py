@@ -1,7 +1,6 @@
 """Keeps a new replica off the volumes of the other replicas of its service, also of those that are
 scaled away or between two tasks. Their nodes look empty, and have a volume of the right name."""
 
-from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from functools import cache, cached_property, partial
 from typing import NamedTuple
@@ -47,15 +46,22 @@ class SiblingVolumes:
         spec = state.spec_of(tasks[0]) if tasks else state.services[service].spec.task
         keys = [member.replica] if member.replica else [task.replica for task in tasks]
         may_share = any(one.demand.per_node_max > 1 for one in (request, *request.companions))
+        unit = tuple(one.service for one in (request, *request.companions))
         for data in last_uses.named(ReplicaKey(*service, 1), spec):
             volume = Volume(data.reported, data.key.partition(" ")[2])
-            if users := self._users(service, volume):
+            if users := self._users(service, volume, unit):
                 known = request.sibling_volumes
                 request.sibling_volumes = {**known, **users} if known else users
                 if member.demand.per_node_max == 1 or not may_share:
-                    request.needs_own_volumes |= self._needs_own(member, volume, keys)
+                    request.needs_own_volumes |= self._needs_own(member, volume, keys, users)
 
-    def _needs_own(self, member: PlacementRequest, volume: Volume, keys: list[ReplicaKey]) -> bool:
+    def _needs_own(
+        self,
+        member: PlacementRequest,
+        volume: Volume,
+        keys: list[ReplicaKey],
+        users: Mapping[NodeName, int],
+    ) -> bool:
         """Whether it must rather wait than share a copy: a node takes only one replica, or each has
         had its own, and all of *keys* on removed nodes. Else replicas may share a node."""
         if member.demand.per_node_max or member.demand.ports:
@@ -63,20 +69,26 @@ class SiblingVolumes:
         lost = self._lost.get(volume, {}).values()
         if {key.number for key in keys}.difference(*lost):
             return False
-        return {*self._users(member.service, volume).values(), *map(len, lost)} == {1}
+        return {*users.values(), *map(len, lost)} == {1}
 
-    def _count_users(self, service: ServiceKey, volume: Volume) -> Mapping[NodeName, int]:
+    def _count_users(
+        self, service: ServiceKey, volume: Volume, unit: tuple[ServiceKey, ...]
+    ) -> Mapping[NodeName, int]:
         """The number of replicas with their data in each copy. The first release has recorded no
-        uses, only homes."""
+        uses, only homes. *unit* has the services that are placed together."""
         state = self._state
         if not state.nodes_with_volume.get(volume.reported):
             return {}
-        homes = Counter(replica.home for replica in state.replicas_in(service))
-        counts = {
-            node.name: sum(one == volume for one, _ in _uses(node.used)) or homes[node.name]
-            for node in self._nodes_with[volume.reported]
-        }
-        return {name: count for name, count in counts.items() if count}
+        homes: dict[NodeName | None, list[int]] = {}
+        for replica in state.replicas_in(service):
+            homes.setdefault(replica.home, []).append(replica.key.number)
+        counts: dict[NodeName, int] = {}
+        for node in self._nodes_with[volume.reported]:
+            used = [number for one, number in _uses(node.used) if one == volume]
+            retired = {_retired(state, one, node) for one in unit}
+            if users := {*(used or homes.get(node.name, []))} - retired:
+                counts[node.name] = len(users)
+        return counts
 
     @cached_property
     def _nodes_with(self) -> dict[str, list[Node]]:
@@ -95,6 +107,13 @@ class SiblingVolumes:
             for volume, number in _uses(node.used):
                 found.setdefault(volume, {}).setdefault(name, set()).add(number)
         return found
+
+
+def _retired(state: State, key: ServiceKey, node: Node) -> int | None:
+    """The number that the service had on the node while it was global, if it has fewer replicas
+    now. Global numbers have gaps, and the replicas that fill them go on with such copies."""
+    number = last_uses.former_number(node, key)
+    return number if number and number > state.services[key].spec.replicas else None
 
 
 def _takes_turns(state: State, key: ServiceKey) -> bool:

@@ -172,6 +172,19 @@ def test_an_unused_copy_comes_before_that_of_a_running_replica() -> None:
     assert cluster.places() == ["n1", "n3"]
 
 
+@pytest.mark.parametrize("services", [(limited(1),), (WITH_PORT,), (WITH_PORT, BACKUP)])
+@pytest.mark.parametrize("places", [["n2"], ["n3", "n2"]])
+def test_it_goes_on_with_a_copy_of_its_global_service(
+    services: tuple[ServiceSpec, ...], places: list[str]
+) -> None:
+    cluster = Cluster(nodes=3)
+    cluster.scale((replace(services[0], mode=Mode.GLOBAL),), 1)
+    cluster.lose("n1")
+    cluster.run(4)
+    cluster.scale(services, len(places))
+    assert (cluster.places(), cluster.release()) == (places, (2, ReleaseStatus.DONE, ""))
+
+
 def test_it_also_waits_for_a_sidecar_that_has_no_task_yet() -> None:
     db, side = WITH_SIDECAR
     services = (db, replace(side, depends_on=(Dependency(service="db"),)))
