@@ -281,7 +281,7 @@ def from_before(state: State, key: ReplicaKey) -> NodeName | None:
     if len(there) != spec.replicas and (len(there), key.number) != (1, 1):
         return None
     taken = {replica.home for replica in state.replicas_in(key.owner)}
-    taken.update(left_data.nodes_of_others(state, key, names, there))
+    taken.update(left_data.nodes_of_others(state, key, names))
     taken.update(removed_nodes.outdated(state, key, there))
     there = found_volumes.in_order(state, key, there)
     return next((name for name in there if name not in taken), None)

@@ -20,15 +20,15 @@ def nodes_with(state: State, data: str) -> list[NodeName]:
     return sorted(state.left_on.get(data, ()))
 
 
-def nodes_of_others(
-    state: State, key: ReplicaKey, volumes: Sequence[str], among: Sequence[NodeName]
-) -> list[NodeName]:
-    """The nodes to which the other replicas of the service return for these volumes, also those
-    that only a later scaling adds."""
+def nodes_of_others(state: State, key: ReplicaKey, volumes: Sequence[str]) -> list[NodeName]:
+    """The nodes to which the other replicas of the service return for these volumes."""
     if state.rules < OTHERS_KEEP_NODES_RULES:
         return []
-    left = ((name, *one.rpartition("/")) for name in among for one in state.nodes[name].left)
-    return [name for name, data, _, number in left if data in volumes and number != str(key.number)]
+    numbers = range(1, state.services[key.owner].spec.replicas + 1)
+    data = (
+        f"{volume}/{number}" for volume in volumes for number in numbers if number != key.number
+    )
+    return [node for one in data for node in nodes_with(state, one)]
 
 
 def node_with_external(state: State, key: ReplicaKey) -> NodeName | None:

@@ -115,7 +115,7 @@ def test_nor_after_the_app_was_deleted() -> None:
     cluster = without_n2(DB, nodes=4)
     cluster.do(DeleteApp(app=SHOP))
     cluster.run(20, 2_000)
-    cluster.scale((DB,), 2, 3)
+    cluster.scale((DB,), 3)
     assert cluster.places() == ["n1", "n4", "n3"]
 
 
