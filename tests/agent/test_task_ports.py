@@ -205,3 +205,23 @@ def test_a_client_with_the_name_of_an_interface_is_refused():
     arguments = ["--name=n1", "--servers=s1", "--task-clients=fe80::%eth0/64"]
     with pytest.raises(InvalidInput, match="is no IP address or network"):
         read_config(arguments, {"ORB_AGENT_CLOSE_TASK_PORTS": "true"})
+
+
+async def test_an_older_copy_of_the_table_is_replaced(tmp_path):
+    ports = await closed(tmp_path, kernel := Kernel())
+    older = kernel.table
+    ports.take(pb.NodeAddresses(add=["10.0.0.9"]))
+    await ports.close()
+    current, kernel.table = kernel.table, older
+    kernel.has_table.clear()
+    await run_until_set(kernel.has_table, ports.run(NoWait()))
+    assert kernel.table == current
+
+
+async def test_a_list_that_cannot_be_saved_leaves_no_outdated_one(tmp_path):
+    ports = await closed(tmp_path, kernel := Kernel())
+    (tmp_path / FILE).with_suffix(".partial").mkdir()
+    ports.take(pb.NodeAddresses(add=["10.0.0.9"]))
+    await ports.close()
+    assert kernel.sets["clients4"] == "10.0.0.1/32, 10.0.0.3/32, 10.0.0.9/32"
+    assert not (tmp_path / FILE).exists()

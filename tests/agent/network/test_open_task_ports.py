@@ -128,7 +128,7 @@ def test_a_machine_without_an_engine_is_not_named():
     assert told(saved(chain="other")) == [(False, [])]
 
 
-def test_ports_below_those_of_the_manual_need_other_rules():
+def test_ports_below_20000_need_other_rules():
     low = (
         "its address is public, and the sysctl `net.ipv4.ip_local_port_range` gives its containers "
         "ports from 10240 on: give its agent `close-task-ports = true`; if another firewall "
