@@ -206,7 +206,10 @@ class TaskPorts:
                 self._mark, self._failure = mark, ""
 
     def _fail(self, failure: RuntimeFailure) -> None:
-        why = f"`close-task-ports` needs root and `nft`, and ports of tasks may be open: {failure}"
+        why = (
+            "`close-task-ports` needs root and `nft`, and ports of tasks may be open to all, or "
+            f"closed to new nodes: {failure}"
+        )
         if why != self._failure:
             log.warning(why)
         self._failure = why

@@ -180,7 +180,7 @@ async def test_a_missing_table_is_put_again(tmp_path, refusal):
     kernel = Kernel()
     kernel.refusal = refusal
     ports = await closed(tmp_path, kernel)
-    assert ports.trouble.endswith(f"may be open: {refusal}") == bool(refusal)
+    assert ports.trouble.endswith(f"or closed to new nodes: {refusal}") == bool(refusal)
     kernel.table = kernel.refusal = ""
     kernel.has_table.clear()
     await run_until_set(kernel.has_table, ports.run(NoWait()))
