@@ -5,7 +5,6 @@ The volume has no node yet, so each of them alone would seem to fit on any.
 
 from collections.abc import Iterator, Sequence
 
-from controlplane.reconcilers.growing import bound_to, claims
 from controlplane.reconcilers.named_data import next_home
 from controlplane.reconcilers.replica_tasks import Place, is_over, place_of
 from controlplane.reconcilers.successor import Planned, Successor, tasks_of
@@ -16,7 +15,7 @@ from controlplane.scheduler.data_nodes import counterparts, kept_sidecars
 from controlplane.state import bound_paths, colocation, last_uses
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.homes import data_home, tracked_volumes
-from controlplane.state.tables import Node, State
+from controlplane.state.tables import State
 from orb.ids import NodeName, ReplicaKey
 
 
@@ -85,8 +84,7 @@ def _objection(survey: Survey, places: Sequence[Place], others: dict[ReplicaKey,
         new = [Planned(node.name, one.replica.key, one.service.spec.task) for one in together]
         for place in each:
             beside = tuple(one for one in new if one.replica != place.replica.key)
-            task = Successor(survey, place, place.service.revision, going, beside)
-            if why := task.of_node(node) or (_why_room_is_taken(task, node) if required else ""):
+            if why := Successor(survey, place, place.service.revision, going, beside).of_node(node):
                 break
         else:
             return ""
@@ -96,24 +94,6 @@ def _objection(survey: Survey, places: Sequence[Place], others: dict[ReplicaKey,
         f" {key.name} stays: {why}; make a place for all of them on one node, or use a volume that"
         " all nodes reach, such as NFS, or a volume for each"
     )
-
-
-def _why_room_is_taken(task: Successor, node: Node) -> str:
-    """Why a replica must not leave its node for this one: others that are down need the room, for
-    their data or beside their own sharers. Empty if enough is left."""
-    survey, state = task.survey, task.survey.state
-    if not _runs(task.place) or any(one.node == node.name for one in task.place.wanted):
-        return ""
-    there = (one.replica for one in task.others(node))
-    sharers = {key: None for one in there for key in colocation.sharing(state, one)}
-    places = filter(None, (place_of(state, state.services[key.owner], key) for key in sharers))
-    led = (one for one in places if one.wanted and not _runs(one) and one.replica.home is None)
-    planned = {one.replica for one in task.planned}
-    rivals = {one.replica.key: one for one in (*bound_to(survey, node.name), *led)}
-    others = (one for key, one in rivals.items() if key not in planned)
-    room = task.room_on(node)
-    fits = task.spec.reservations.fits(room - claims(survey, node, task.key, room, others))
-    return "" if fits else f"{node.name} has too little room left"
 
 
 def _required_nodes(survey: Survey, together: Sequence[Place]) -> set[NodeName]:

@@ -4,13 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from controlplane.state.rules import FIRST_RELEASE
-from controlplane.state.tables import RULES
 from orb.ids import AppKey
 from orb.lifecycle import ReleaseStatus
 from orb.spec import Dependency, ServiceSpec
 from tests.factories import a_volume
-from tests.reconcilers.settling import failed, runs_well
 from tests.reconcilers.test_joiners import Real, breaks, newest
 from tests.reconcilers.test_move_to_named_volume import side
 from tests.reconcilers.test_named_on_unfit_node import with_port
@@ -90,21 +87,3 @@ def test_a_crash_of_one_does_not_stop_the_other() -> None:
     toy.behaviour = breaks(newest(toy, "job/1").id)
     toy.run(30)
     assert toy.living() == APART
-
-
-@pytest.mark.parametrize("rules", [FIRST_RELEASE, RULES])
-def test_one_stays_if_a_replica_that_is_down_needs_the_room_beside_its_sharer(rules: int) -> None:
-    toy = Real(nodes=2)
-    toy.state.rules = rules
-    db, job = on("n1", service("db", "x", cpus=30)), service("job", cpus=10)
-    toy.apply_app(db, on("n1", job), on("n2", service("web", cpus=30)))
-    toy.run(40, step_ms=2_000)
-    toy.behaviour = lambda task: failed(task) if task.replica.service == "db" else None
-    toy.run(9)
-    toy.behaviour = runs_well
-    assert toy.where("db/1") == []
-
-    job = replace(service("job", "z", cpus=10), depends_on=(Dependency(service="web"),))
-    toy.apply_app(db, job, service("web", "z", cpus=30))
-    toy.run(2)
-    assert toy.living() == ["job/1@n1 r1 RUNNING", "web/1@n2 r1 RUNNING"]

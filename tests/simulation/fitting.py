@@ -311,13 +311,10 @@ def _homes_of_sharers(state: State, key: ReplicaKey) -> set[NodeName | None]:
 
 
 def _node_of_sharer(state: State, replica: Replica) -> NodeName | None:
-    """Its home. If its new constraints exclude that, or it has none and waits for its dependencies,
-    the node where its old task stays."""
-    service, home = state.services[replica.key.owner], replica.home
-    placement = service.spec.task.placement
-    may_go = home not in state.nodes or Suitability(state.nodes).suits(placement, home)
-    if may_go and (home or service.is_open):
-        return home
+    """Its home; if its new constraints exclude that, the node where its old task stays."""
+    placement = state.services[replica.key.owner].spec.task.placement
+    if replica.home not in state.nodes or Suitability(state.nodes).suits(placement, replica.home):
+        return replica.home
     running = (task.node for task in state.tasks_in(replica.key) if task.wanted and task.node)
     return next(running, replica.home)
 
