@@ -14,6 +14,7 @@ from cli.contexts import home
 from cli.formatting import now
 from cli.read_notes import write_json
 from cli.scope import SCOPE_OF_COMMAND, Scope
+from cli.signals import before_end
 from orb.errors import OrbError
 
 if TYPE_CHECKING:
@@ -38,10 +39,13 @@ class Attempt:
     release: int = 0
     """The release that it has made."""
     ended: int = 0
+    changed_since: tuple[str, ...] = ()
+    """The apps that this user has changed since, each after its place."""
 
     def may_concern(self, place: str, app: str) -> bool:
         """Whether it may have been meant for this app."""
-        return self.place in {"", place} and self.app in {"", app}
+        is_outdated = f"{place} {app}" in self.changed_since
+        return self.place in {"", place} and self.app in {"", app} and not is_outdated
 
 
 def place_of(scope: Scope) -> str:
@@ -57,18 +61,29 @@ def note_attempt(app: str, release: int = 0) -> None:
 
 @contextmanager
 def recording_apply(root: click.Context) -> "Iterator[None]":
-    """Store the failure of an `apply` in this block, also that of a wrong option. A successful
-    change of the app deletes such records: an undo then refers to that change."""
+    """Store the failure of an `apply` in this block, also that of a wrong option. After a change
+    of an app, such records no longer concern that app: its undo refers to the change."""
     try:
         yield
     except Exception as error:
         if root.invoked_subcommand == "apply" and not isinstance(error, click.exceptions.Exit):
-            _store([*just_failed(), _attempt(root)])
+            _store_failure(root)
         raise
     has_changed = root.meta.get(_ATTEMPT, Attempt()).release or root.invoked_subcommand == "apply"
     if has_changed and (before := just_failed()):
         done = _attempt(root)
-        _store([one for one in before if not one.may_concern(done.place, done.app)])
+        changed = f"{done.place} {done.app}"
+        _store([replace(one, changed_since=(*one.changed_since, changed)) for one in before])
+
+
+def record_end_by_signal(root: click.Context) -> None:
+    """Store a failure if a signal, such as that of `timeout`, ends this command's `apply`."""
+    if root.invoked_subcommand == "apply":
+        root.with_resource(before_end(lambda: _store_failure(root)))
+
+
+def _store_failure(root: click.Context) -> None:
+    _store([*just_failed(), _attempt(root)])
 
 
 def _attempt(root: click.Context) -> Attempt:
@@ -87,5 +102,9 @@ def just_failed() -> list[Attempt]:
     """The attempts that have just failed; none if that cannot be read."""
     with suppress(OrbError, OSError, ValueError, TypeError):
         stored = (Attempt(**one) for one in json.loads((home() / _FILE).read_bytes()))
-        return [one for one in stored if abs(now() - one.ended) < FOLLOWS_WITHIN_MS]
+        return [
+            replace(one, changed_since=tuple(one.changed_since))
+            for one in stored
+            if abs(now() - one.ended) < FOLLOWS_WITHIN_MS
+        ]
     return []

@@ -19,7 +19,7 @@ from cli.describe import describe
 from cli.dev import dev
 from cli.environment_commands import env, secret
 from cli.exec import exec_
-from cli.failed_applies import recording_apply
+from cli.failed_applies import record_end_by_signal, recording_apply
 from cli.forget import forget
 from cli.formatting import system_error
 from cli.get import events, get
@@ -253,6 +253,7 @@ def main(
 ) -> None:
     """Run your compose.yaml on a fleet of machines and keep it running."""
     click_context.obj = Scope(context_name, environment_name)
+    record_end_by_signal(click_context)
     if os.environ.get("NO_COLOR"):
         click_context.color = False
 

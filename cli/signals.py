@@ -40,25 +40,39 @@ def postponed_end() -> "Iterator[asyncio.Event]":
         signal.raise_signal(received[0])
 
 
-@contextlib.contextmanager
-def before_end(step: "Callable[[], None]") -> "Iterator[None]":
-    """Run *step* before a signal ends the command in this block. Needs no event loop."""
+class _Ending:
+    """A signal handler that runs steps and then lets the signal end the command."""
 
-    def end(number: int, _frame: object) -> None:
+    def __init__(self, step: "Callable[[], None]", outer: object) -> None:
+        self.steps: list[Callable[[], None]] = [step]
+        if isinstance(outer, _Ending):
+            self.steps += outer.steps
+
+    def __call__(self, number: int, _frame: object) -> None:
         signal.signal(number, signal.SIG_DFL)
-        step()
+        for step in self.steps:
+            step()
         signal.raise_signal(number)
 
+
+@contextlib.contextmanager
+def before_end(step: "Callable[[], None]") -> "Iterator[None]":
+    """Run *step* before a signal ends the command in this block, then the steps of the blocks
+    around it. Needs no event loop."""
     is_main = threading.current_thread() is threading.main_thread()
     numbers = (signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT) if is_main else ()
-    taken = [number for number in numbers if signal.getsignal(number) is signal.SIG_DFL]
-    for number in taken:
-        signal.signal(number, end)
+    taken = {
+        number: outer
+        for number in numbers
+        if (outer := signal.getsignal(number)) is signal.SIG_DFL or isinstance(outer, _Ending)
+    }
+    for number, outer in taken.items():
+        signal.signal(number, _Ending(step, outer))
     try:
         yield
     finally:
-        for number in taken:
-            signal.signal(number, signal.SIG_DFL)
+        for number, outer in taken.items():
+            signal.signal(number, outer)
 
 
 async def in_thread(work: "Callable[[threading.Event], T]") -> T:

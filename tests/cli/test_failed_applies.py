@@ -1,13 +1,16 @@
 """`apply || undo` does not revert a good release, and a deliberate undo still works."""
 
 import json
+import signal
+import subprocess
+import sys
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from cli.failed_applies import FOLLOWS_WITHIN_MS
-from tests.cli.conftest import Orbctl
+from tests.cli.conftest import PATIENT_ORBCTL, Orbctl
 from tests.cli.fake_control import FakeCluster, a_release_view, a_service_view
 from tests.cli.test_rollout import undone
 
@@ -68,6 +71,41 @@ def test_other_undos_are_made(
     for command in before:
         orbctl(*command)
     assert (orbctl("undo", "-d", *words).exit_code, len(undone(cluster))) == (0, 1)
+
+
+def test_a_change_of_another_app_does_not_end_the_refusal(
+    orbctl: Orbctl, cluster: FakeCluster, home: Path
+) -> None:
+    (home / "project" / "blog.yaml").write_text(MANIFEST.replace("shop", "blog"))
+    orbctl(*WRONG)
+    assert orbctl("apply", "-f", "blog.yaml", "-d").exit_code == 0
+    assert (orbctl("undo", "shop", "-d").exit_code, undone(cluster)) == (1, [])
+    assert orbctl("undo", "blog", "-d").exit_code == 0
+
+
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
+def test_an_apply_that_a_signal_ends_has_failed(
+    orbctl: Orbctl, cluster: FakeCluster, number: signal.Signals
+) -> None:
+    with subprocess.Popen([*PATIENT_ORBCTL, "apply", "-f", "-"], stdin=subprocess.PIPE) as running:
+        running.stdin.write(b"#" * 200_000)  # more than a pipe holds: returns once it is read
+        running.send_signal(number)
+    assert running.returncode == -number
+    assert (orbctl("undo", "-d").exit_code, undone(cluster)) == (1, [])
+
+
+def test_a_signal_runs_the_inner_step_and_then_the_outer_one() -> None:
+    program = """
+import signal
+from cli.signals import before_end
+with before_end(lambda: print("outer", flush=True)):
+    with before_end(lambda: print("over", flush=True)):
+        pass
+    with before_end(lambda: print("inner", flush=True)):
+        signal.raise_signal(signal.SIGTERM)
+"""
+    ended = subprocess.run([sys.executable, "-c", program], capture_output=True, check=False)
+    assert (ended.returncode, ended.stdout) == (-signal.SIGTERM, b"inner\nouter\n")
 
 
 def test_a_failed_release_is_undone_also_after_a_repeated_apply(
