@@ -7,6 +7,7 @@ when the agent ends.
 
 import asyncio
 import contextlib
+import re
 import shutil
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
@@ -36,6 +37,9 @@ the number of another port, and left that of such a port to the engine."""
 CHECK_SECONDS: Final = 5.0
 """How often the table is looked for: a reload of nftables deletes it."""
 NFT_SECONDS: Final = 10.0
+PAUSE_SECONDS_MAX: Final = 3_600.0
+"""Without the option, the pause between attempts to remove tables doubles up to this. They go on:
+a machine without `nft` cannot be told from one where it fails for a while."""
 OLD_SERVERS: Final = "`close-task-ports` does not learn the addresses of nodes: upgrade the servers"
 NO_CONTAINERS: Final = (
     "`close-task-ports` closes only ports of containers on this machine: use a firewall for others"
@@ -43,6 +47,10 @@ NO_CONTAINERS: Final = (
 
 Nft = Callable[[str], Awaitable[str]]
 """Runs commands of `nft` as one transaction and returns their output. Raises RuntimeFailure."""
+
+_TABLE: Final = re.compile(
+    r"^table inet (orb_task_ports_\w+) \{$(.*?)^\}", re.MULTILINE | re.DOTALL
+)
 
 log = Logger("firewall")
 
@@ -108,17 +116,17 @@ class TaskPorts:
         """Whether tasks run as containers of this machine."""
         saved = self._saved()
         self._known = saved if self.is_on and saved.owner == owner else _Known(owner)
-        self._former = _name_of(saved.owner) if saved.owner not in {"", owner} else ""
-        """The table from before a change of the CA. It would shut out new nodes."""
+        self._signature = _signature_of(data)
         self._changed, self._lock = asyncio.Event(), asyncio.Lock()
-        self._is_due, self._is_told = True, False
-        self._mark = self._failure = self._of_servers = ""
+        self._is_due, self._is_told, self._is_saved = True, False, True
+        self._mark = self._failure = self._of_servers = self._of_former = ""
 
     @property
     def trouble(self) -> str:
         """Why the option does not work; empty if it does."""
         is_useless = self.is_on and not self.has_containers
-        return NO_CONTAINERS if is_useless else self._failure or self._of_servers
+        of_own = NO_CONTAINERS if is_useless else self._failure or self._of_servers
+        return self._of_former or of_own
 
     @property
     def containers(self) -> frozenset[str]:
@@ -169,17 +177,23 @@ class TaskPorts:
     async def run(self, clock: Clock) -> None:
         """Keep the table current until cancelled."""
         if not self.is_on:
-            await self.remove()
+            pause = CHECK_SECONDS
+            while not await self.remove():
+                await clock.sleep(pause)
+                pause = min(2 * pause, PAUSE_SECONDS_MAX)
             return
-        await self._delete(self._former)
+        is_alone = False
         while True:
             self._changed.clear()
             await self.close()
+            is_alone = is_alone or await self._delete_tables(but=self._table)
             if await run_until_set(self._changed, clock.sleep(CHECK_SECONDS)):
                 await self._check()
 
     async def _check(self) -> None:
         async with self._lock:
+            if not self._is_saved:
+                self._save()
             try:
                 said = await self._nft(f"list chain inet {self._table} ports")
             except RuntimeFailure:
@@ -198,7 +212,8 @@ class TaskPorts:
             ports = frozenset[Closed]().union(*self._known.ports.values())
             try:
                 clients = (*nodes, *self._clients)
-                text, mark = await asyncio.to_thread(table_of, self._table, clients, ports)
+                names = (self._table, self._signature)
+                text, mark = await asyncio.to_thread(table_of, *names, clients, ports)
                 await self._nft(text)
             except RuntimeFailure as failure:
                 self._fail(failure)
@@ -214,18 +229,35 @@ class TaskPorts:
             log.warning(why)
         self._failure = why
 
-    async def remove(self) -> None:
-        """Open the ports again."""
-        if self._file is not None:
-            await self._delete(self._table, self._former)
-            with contextlib.suppress(OSError):
-                self._file.unlink()
+    async def remove(self) -> bool:
+        """Open the ports again. Returns whether no table is left for certain."""
+        if self._file is None:
+            return True
+        with contextlib.suppress(OSError):
+            self._file.unlink()
+        return await self._delete_tables()
 
-    async def _delete(self, *tables: str) -> None:
-        """Most machines have no table, and some no `nft`."""
-        for table in filter(None, tables):
-            with contextlib.suppress(RuntimeFailure):
-                await self._nft(f"delete table inet {table}")
+    async def _delete_tables(self, but: str = "") -> bool:
+        """Delete the tables of this node and of its folder, such as the one from before a change
+        of the CA. Returns whether they are gone."""
+        try:
+            listed = await self._nft("list chains inet")
+        except RuntimeFailure:  # most machines have no table, and some no `nft`
+            return False
+        trouble = ""
+        for table, chains in _TABLE.findall(listed):
+            if table != but and (table == self._table or self._signature in chains.split()):
+                try:
+                    await self._nft(f"delete table inet {table}")
+                except RuntimeFailure as failure:
+                    trouble = (
+                        "a former table of `close-task-ports` may shut out new nodes: run "
+                        f"`nft delete table inet {table}`; {failure}"
+                    )
+        if trouble and trouble != self._of_former:
+            log.warning(trouble)
+        self._of_former = trouble
+        return not trouble
 
     def _saved(self) -> _Known:
         with contextlib.suppress(OSError, msgspec.DecodeError, UnicodeError):
@@ -241,13 +273,26 @@ class TaskPorts:
         try:
             partial.write_bytes(msgspec.json.encode(self._known))
             partial.replace(self._file)
+            self._is_saved = True
         except OSError:  # an outdated list would shut out new nodes
+            self._is_saved = False
             with contextlib.suppress(OSError):
                 self._file.unlink()
 
 
 def _name_of(owner: str) -> str:
     return f"orb_task_ports_{checksum_of([owner]):016x}"
+
+
+def _signature_of(data: Path | None) -> str:
+    """The name of an empty chain that marks the tables of agents with this folder. It outlasts a
+    change of the CA and needs no file. Agents in containers may have equal paths, and the inode of
+    a deleted folder is used again, so it has both."""
+    place = [str(data and data.resolve())]
+    with contextlib.suppress(OSError):
+        if data is not None:
+            place.append(f"{data.stat().st_dev}:{data.stat().st_ino}")
+    return f"folder_{checksum_of(place):016x}"
 
 
 def host_ports_label(ports: Iterable[Port]) -> str:
@@ -288,7 +333,9 @@ def _host_ports(inspected: Mapping[str, Any]) -> Sequence[_HostPort]:
     ]
 
 
-def table_of(name: str, clients: Iterable[str], ports: Iterable[Closed]) -> tuple[str, str]:
+def table_of(
+    name: str, signature: str, clients: Iterable[str], ports: Iterable[Closed]
+) -> tuple[str, str]:
     """The commands that replace the table, and a word that only this version of it has."""
     places = [f"{one.address} . {one.protocol} . {one.port}" for one in sorted(ports)]
     place = "_addr . inet_proto . inet_service"
@@ -303,7 +350,9 @@ def table_of(name: str, clients: Iterable[str], ports: Iterable[Closed]) -> tupl
     text = f"""table inet {name}
 delete table inet {name}
 table inet {name} {{
-{"".join(sets)}  chain clients {{
+{"".join(sets)}  chain {signature} {{
+  }}
+  chain clients {{
     ct direction reply accept
     fib daddr type != local accept
     iifname "lo" accept

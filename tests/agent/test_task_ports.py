@@ -2,6 +2,7 @@
 
 import asyncio
 import re
+import shutil
 
 import pytest
 
@@ -16,7 +17,7 @@ from agent.runtime.task_ports import (
     TaskPorts,
     chosen_ports,
 )
-from orb.concurrency import run_until_first_ends, run_until_set
+from orb.concurrency import run_until_set
 from orb.errors import InvalidInput
 from orb.spec import Port, PublishMode
 from orb.v1 import agent_pb2 as pb
@@ -160,19 +161,70 @@ async def test_an_agent_without_the_option_removes_the_table(tmp_path):
     assert (kernel.table, list(tmp_path.iterdir()), ports.begin()) == ("", [], None)
 
 
+class Machine:
+    """A kernel with several tables. A command that begins with a word of `failing` fails once."""
+
+    def __init__(self):
+        self.tables, self.failing = {}, []
+
+    async def __call__(self, commands):
+        words = commands.split()
+        if words[0] in self.failing:
+            self.failing.remove(words[0])
+            raise RuntimeFailure("no answer")
+        if words[0] == "table":
+            self.tables[words[2]] = commands
+        elif words[0] == "delete":
+            del self.tables[words[3]]
+        return "".join(self.tables.values())
+
+
+async def troubles_in_checks(ports, checks=3):
+    """Run the agent, and return its trouble before each pause."""
+    seen, is_done = [], asyncio.Event()
+
+    class Clock:
+        async def sleep(self, _):
+            seen.append(ports.trouble)
+            if len(seen) == checks:
+                is_done.set()
+                await asyncio.Event().wait()
+
+    await run_until_set(is_done, ports.run(Clock()))
+    return seen
+
+
 @pytest.mark.parametrize("clients", [(), None])
-async def test_the_table_of_a_former_cluster_is_removed(tmp_path, clients):
-    await closed(tmp_path, first := Kernel())
-    is_deleted = asyncio.Event()
+@pytest.mark.parametrize("failing", ["", "list", "delete"])
+@pytest.mark.parametrize("is_file_empty", [False, True])
+async def test_only_the_table_of_this_folders_former_cluster_is_removed(
+    tmp_path, clients, failing, is_file_empty
+):
+    machine = Machine()
+    for owner in ("neighbour", "former"):
+        others = set(machine.tables)
+        (tmp_path / owner).mkdir()
+        ports = TaskPorts(owner, tmp_path / owner, (), machine)
+        ports.has_containers = True
+        ports.take(NODES)
+        await ports.close()
+    (former,) = set(machine.tables) - others
+    if is_file_empty:
+        (tmp_path / "former" / FILE).write_bytes(b"")
+    machine.failing = [failing]
+    ports = TaskPorts("of-another-ca", tmp_path / "former", clients, machine)
+    ports.has_containers = True
+    told = "".join(await troubles_in_checks(ports))
+    assert (set(machine.tables), ports.trouble) == (others, "")
+    assert (f"`nft delete table inet {former}`" in told) == (failing == "delete")
 
-    async def nft(commands):
-        if commands in first.table.splitlines():
-            is_deleted.set()
-        return ""
 
-    ports = TaskPorts("of-another-cluster", tmp_path, clients, nft)
-    await run_until_first_ends(ports.run(NoWait()), asyncio.sleep(0))
-    assert (is_deleted.is_set(), ports.containers) == (True, frozenset())
+async def test_a_copy_of_the_folder_does_not_own_the_table(tmp_path):
+    (tmp_path / "first").mkdir()
+    await closed(tmp_path / "first", machine := Machine())
+    tables, copy = dict(machine.tables), shutil.copytree(tmp_path / "first", tmp_path / "copy")
+    await troubles_in_checks(TaskPorts("n2", copy, (), machine))
+    assert machine.tables == tables
 
 
 @pytest.mark.parametrize("refusal", ["", "Operation not permitted"])
@@ -218,10 +270,14 @@ async def test_an_older_copy_of_the_table_is_replaced(tmp_path):
     assert kernel.table == current
 
 
-async def test_a_list_that_cannot_be_saved_leaves_no_outdated_one(tmp_path):
+async def test_a_list_that_cannot_be_saved_leaves_no_outdated_one_and_is_saved_later(tmp_path):
     ports = await closed(tmp_path, kernel := Kernel())
     (tmp_path / FILE).with_suffix(".partial").mkdir()
     ports.take(pb.NodeAddresses(add=["10.0.0.9"]))
     await ports.close()
     assert kernel.sets["clients4"] == "10.0.0.1/32, 10.0.0.3/32, 10.0.0.9/32"
     assert not (tmp_path / FILE).exists()
+    (tmp_path / FILE).with_suffix(".partial").rmdir()
+    await troubles_in_checks(ports)
+    await agent(tmp_path, second := Kernel()).close()
+    assert second.table == kernel.table
