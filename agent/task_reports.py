@@ -22,6 +22,7 @@ from agent.runtime.strict_paths import exists, is_dir
 from agent.runtime.task_files import is_needless
 from orb.host_paths import is_a_file
 from orb.lifecycle import Desired, TaskState
+from orb.passwords import discreet
 from orb.spec import MountKind, Port
 from orb.work import (
     MESSAGE_CHARACTERS_MAX,
@@ -80,7 +81,10 @@ _SIGNS: Final = (
 
 
 def fitting(report: Report, named: Sequence[Port]) -> Report:
-    """The report within the size limits. The ports that the service has *named* come first."""
+    """The report without passwords, and within the size limits. The ports that the service has
+    *named* come first."""
+    if report.message:  # first: a cut may remove the words by which a password is known
+        report = replace(report, message=discreet(report.message))
     folders = report.keeps or ()
     if (
         len(report.message) <= MESSAGE_CHARACTERS_MAX

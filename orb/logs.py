@@ -10,12 +10,16 @@ from collections.abc import Mapping
 from enum import Enum
 from typing import Final, TextIO
 
+from orb.passwords import discreet
+
 FIELD_CHARACTERS_MAX: Final = 2_000
 """A longer value of a field is truncated."""
 STACK_CHARACTERS_MAX: Final = 8_000
 """A longer traceback is truncated at its beginning, because the end shows the error."""
 LIBRARY_EVERY_S: Final = 60.0
 """A library's logger may write one line in this time, in seconds; lines in between are dropped."""
+_QUOTING: Final = frozenset({"why", "command"})
+"""Fields that may repeat the commands and options of users. Passwords are hidden in them."""
 _OURS: Final = "orb"
 _FIELDS: Final = "orb_fields"
 
@@ -136,7 +140,10 @@ class _Text(logging.Formatter):
 
 def _fields(record: logging.LogRecord) -> Mapping[str, object]:
     fields: Mapping[str, object] = getattr(record, _FIELDS, {})
-    return fields
+    return {
+        key: discreet(str(value)) if key in _QUOTING and not _is_plain(value) else value
+        for key, value in fields.items()
+    }
 
 
 def _time(record: logging.LogRecord) -> str:
@@ -147,7 +154,8 @@ def _time(record: logging.LogRecord) -> str:
 def _stack(record: logging.LogRecord) -> str:
     if not record.exc_info or record.exc_info[1] is None:
         return ""
-    return "".join(traceback.format_exception(record.exc_info[1]))[-STACK_CHARACTERS_MAX:]
+    stack = discreet("".join(traceback.format_exception(record.exc_info[1])))
+    return stack[-STACK_CHARACTERS_MAX:]
 
 
 def _is_plain(value: object) -> bool:

@@ -16,7 +16,8 @@ _PASSWORD_OF_URL: Final = re.compile(
 _SO_NAMED: Final = (
     r"[\w.-]*(?:pass(?:w(?:or)?d|phrase)?|pwd|secret|token|credentials?|masterauth|api[-_]?key)"
 )
-_VALUE: Final = r"""(?:"[^"]*"|'[^']*'|[^\s;&,"']+)"""
+_VALUE: Final = r"""(?:\\?"[^"]*"|'[^']*'|[^\s;&,"']+)"""
+"""Errors of the Docker Engine repeat a command with `\\` before its quotes."""
 _USER: Final = r" (?:-\w{0,9}[uU] ?|--(?:proxy-)?user[ =])"
 """The option of curl before `user:password`."""
 

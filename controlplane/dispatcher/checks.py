@@ -10,6 +10,7 @@ from orb.address_blocks import OFF, ROUTED_MAX, container_network, is_ip, span_o
 from orb.errors import InvalidInput
 from orb.ids import NodeName
 from orb.metrics import UNKNOWN, MetricsReport, NodeMetrics, TaskMetrics
+from orb.passwords import discreet
 from orb.routes import LATENCY_BOUNDS_MS, Seen, Traffic
 from orb.work import (
     IPS_MAX,
@@ -106,9 +107,10 @@ def checked_report(report: Report) -> Report:
     for folders in _folders(report):
         if len(folders) > FOLDERS_MAX or max(map(len, folders), default=0) > PATH_CHARACTERS_MAX:
             raise InvalidInput(f"the report of task {report.task} is too large")
-    if len(report.message) <= MESSAGE_CHARACTERS_MAX:
+    if not report.message:
         return report
-    return replace(report, message=report.message[:MESSAGE_CHARACTERS_MAX])
+    hidden = discreet(report.message[:MESSAGE_CHARACTERS_MAX])  # older agents send passwords
+    return replace(report, message=hidden[:MESSAGE_CHARACTERS_MAX])
 
 
 def _folders(report: Report) -> tuple[tuple[str, ...], ...]:

@@ -103,3 +103,9 @@ def test_a_bound_path_that_does_not_answer_stops_neither_the_agent_nor_the_repor
     told = run(Lacks(lambda _: not answers.wait()).told(BEGAN, FULL, binding(tmp_path)))
     answers.set()
     assert told == replace(BEGAN, path_missing=True, has_paths=True, found_paths=(str(tmp_path),))
+
+
+def test_a_password_is_hidden_before_a_cut_removes_its_option() -> None:
+    report = Report(task=TaskId(1), state=TaskState.FAILED)
+    long = replace(report, message=f"{'x ' * 2_000}--password={'hunter2' * 400} -v")
+    assert fitting(long, ()).message.endswith("x --password=*** -v")

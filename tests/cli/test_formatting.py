@@ -261,6 +261,7 @@ def test_a_date_without_hyphens_is_no_number_of_seconds() -> None:
         ("curl -H 'X-Api-Key: hunter2' api", "curl -H 'X-Api-Key: ***' api"),
         ("AccountName=a;AccountKey=aGk=;X=1", "AccountName=a;AccountKey=***;X=1"),
         ("root@tcp(db:3306)/x", "root@tcp(db:3306)/x"),
+        (r'exec: "app --password=\"hunter 2\" -v"', 'exec: "app --password=*** -v"'),
     ],
 )
 def test_a_password_is_hidden_in_unusual_addresses(text: str, shown: str) -> None:

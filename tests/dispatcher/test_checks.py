@@ -174,3 +174,8 @@ def test_ports_lead_only_to_containers_in_the_blocks_of_the_node() -> None:
     assert of_own_blocks(report, ("10.9.0.64/26",)) == report
     assert of_own_blocks(report, ("10.9.0.0/26",)) == stripped
     assert of_own_blocks(stripped, ()) == stripped
+
+
+def test_a_password_from_an_older_agent_is_not_stored() -> None:
+    report = replace(a_report(1), message='exec: "app --password=hunter2": not found')
+    assert checked_report(report).message == 'exec: "app --password=***": not found'

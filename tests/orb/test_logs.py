@@ -82,3 +82,12 @@ def test_libraries_cannot_flood_the_log() -> None:
     assert sum("no collector" in line for line in lines) == 1
     assert sum("ours" in line for line in lines) == 100
     assert sum("another family" in line for line in lines) == 1
+
+
+@pytest.mark.parametrize("style", LogFormat)
+def test_an_error_that_repeats_a_command_shows_no_password(style: LogFormat) -> None:
+    stream, log = written(style)
+    command = "app --password=hunter2"
+    log.warning("a step failed", why=OSError(f"no {command} here"), command=command)
+    log.failure("a step met an error", OSError(command))
+    assert ("hunter2" in stream.getvalue(), stream.getvalue().count("password=***")) == (False, 3)
