@@ -1,5 +1,6 @@
 """A file server that hangs does not keep the agent from the other volumes."""
 
+import asyncio
 import re
 from collections.abc import Callable, Iterator, Mapping
 from itertools import product
@@ -12,7 +13,7 @@ import pytest
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers import volume_list
 from agent.runtime.containers.engine import Engine
-from agent.runtime.containers.volume_list import all_volumes, other_than
+from agent.runtime.containers.volume_list import SLOW_PLUGIN, VolumeList, all_volumes, other_than
 
 NAMES = ("db", "nas", "nas-2")
 
@@ -86,3 +87,51 @@ def test_the_filter_leaves_out_exactly_the_given_names() -> None:
     texts = ["".join(one) for size in range(1, 5) for one in product("-.abz", repeat=size)]
 
     assert sorted(text for text in texts if not re.match(other_than(names), text)) == names
+
+
+class WithPlugin(Listing):
+    """It lists all volumes only while the plugin `answers`."""
+
+    def __init__(self) -> None:
+        super().__init__("1.45")
+        self.own, self.answers, self.fails, self.full_lists = ["db"], asyncio.Event(), False, 0
+
+    async def read(self, _call: Callable[..., Any], *given: Any, **_: Any) -> Any:
+        own = [{"Name": name, "Driver": "local"} for name in self.own]
+        if given[0] == {"driver": "local"}:
+            return {"Volumes": own}
+        self.full_lists += 1
+        await self.answers.wait()
+        if self.fails:
+            raise RuntimeFailure("the engine does not answer", temporary=True)
+        return {"Volumes": [*own, {"Name": "cloud", "Driver": "ebs"}]}
+
+
+async def names_in(volumes: VolumeList) -> tuple[list[str], str]:
+    return [one["Name"] for one in await volumes.read()], volumes.trouble
+
+
+@pytest.mark.parametrize("fails", [False, True])
+async def test_a_plugin_that_hangs_hides_no_volume_and_is_named(*, fails: bool) -> None:
+    volumes = VolumeList(engine := WithPlugin(), seconds=0)
+    engine.answers.set()
+    await volumes.read()
+    engine.answers.clear()
+    assert await names_in(volumes) == (["db", "cloud"], SLOW_PLUGIN)
+    engine.own = ["new"]
+    assert (await names_in(volumes), engine.full_lists) == ((["new", "cloud"], SLOW_PLUGIN), 2)
+    engine.fails = fails
+    engine.answers.set()
+    await asyncio.sleep(0)
+    assert await names_in(volumes) == (["new", "cloud"], SLOW_PLUGIN)
+    engine.fails = False
+    assert await names_in(volumes) == (["new", "cloud"], "")
+
+
+async def test_the_first_list_waits_for_the_plugins() -> None:
+    volumes = VolumeList(engine := WithPlugin(), seconds=0)
+    with pytest.raises(TimeoutError):
+        async with asyncio.timeout(0):
+            await volumes.read()
+    asyncio.get_running_loop().call_soon(engine.answers.set)
+    assert await names_in(volumes) == (["db", "cloud"], "")

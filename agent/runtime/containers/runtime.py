@@ -62,7 +62,6 @@ from agent.runtime.containers.taken_ports import Adjust, past_taken_ports
 from agent.runtime.containers.task_slice import define_slice, in_slice
 from agent.runtime.containers.tasks import ENDED, Callers, TaskContainers, asking
 from agent.runtime.containers.unconnected_networks import UnconnectedNetworks
-from agent.runtime.containers.volume_list import all_volumes
 from agent.runtime.containers.volume_turns import VolumeTurns
 from agent.runtime.containers.volumes import Volumes
 from agent.runtime.docker_endpoints import networks_of
@@ -128,12 +127,13 @@ class DockerRuntime:
         rules, wider = (self._rules.trouble, self._rules.wider) if self._rules else ("", "")
         worst = self._volumes.trouble or rules or self._former.trouble or self._differing
         dangers = (self._conflicts.trouble, self._copies.trouble)
-        return "; also, ".join(filter(None, (*dangers, self._pauses, worst, wider)))
+        delays = (self._pauses, self._volumes.listing.trouble)
+        return "; also, ".join(filter(None, (*dangers, *delays, worst, wider)))
 
     async def facts(self) -> tuple[str, Sequence[str]]:
         """The Engine's version, and the tracked volumes on it."""
         version = await self._engine.version()
-        listed = await all_volumes(self._engine)
+        listed = await self._volumes.listing.read()
         self.outside_volumes = await asyncio.to_thread(with_data, listed)
         await self._copies.check(listed, self._shown)
         return version, await self._volumes.here()

@@ -1,4 +1,4 @@
-"""Lists the volumes of an engine, also while a file server hangs.
+"""Lists the volumes of an engine, also while a file server or a volume plugin hangs.
 
 Older engines, such as Docker 20.10, look into each mounted volume to tell its age. Their list then
 hangs with one file server, and the whole engine would count as not answering.
@@ -13,6 +13,7 @@ from typing import Final
 
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.engine import Engine, at_least
+from agent.runtime.containers.volume_options import LOCAL
 from agent.runtime.containers.volume_places import Volume
 from agent.runtime.lookups import Lookups
 from agent.runtime.mount_table import mount_entries, mount_table
@@ -22,18 +23,63 @@ ALWAYS_LISTS: Final = "1.45"
 """The API version of Docker 26, which does not look into volumes."""
 LOOK_SECONDS: Final = 1.0
 """A volume that takes longer is left out of the request."""
+PLUGINS_SECONDS: Final = 5.0
+"""After this long, the plugins' last answer counts. The engine waits a minute for each of them."""
+SLOW_PLUGIN: Final = (
+    "a volume plugin does not answer, and holds up tasks with new volumes: restart it"
+)
 _MOUNTED: Final = re.compile(r".*/volumes/([\w.-]+)/_data")
 _LOOKUPS: Final[Lookups[bool]] = Lookups()
 
 
-async def all_volumes(engine: Engine, table: Callable[[], str] = mount_table) -> Sequence[Volume]:
-    """The volumes as the engine lists them; one that does not answer has only its name. Raises
-    RuntimeFailure."""
+class VolumeList:
+    """The volumes of an engine. Those of plugins are as last listed while one of them hangs."""
+
+    def __init__(self, engine: Engine, seconds: float = PLUGINS_SECONDS) -> None:
+        self._engine, self._seconds = engine, seconds
+        self._asked: asyncio.Task[Sequence[Volume]] | None = None
+        self._of_plugins: Sequence[Volume] | None = None
+        """None: not known yet. Then `read` waits: servers take a missing volume for deleted."""
+        self.trouble = ""
+
+    async def read(self) -> Sequence[Volume]:
+        """The volumes, for one caller at a time. Raises RuntimeFailure."""
+        is_new, is_known = self._asked is None, self._of_plugins is not None
+        asked = self._asked = self._asked or self._ask()
+        if is_new or not is_known:
+            await asyncio.wait([asked], timeout=self._seconds if is_known else None)
+        if asked.done():
+            self._asked = None
+            if is_new or not is_known or asked.exception() is None:
+                listed = asked.result()
+                self._of_plugins = [one for one in listed if one.get("Driver", LOCAL) != LOCAL]
+                if is_new:  # else it is too old for the engine's own volumes
+                    self.trouble = ""
+                    return listed
+        own = await all_volumes(self._engine, driver=LOCAL)
+        if not asked.done():  # an engine that is only busy answers the earlier request first
+            self.trouble = SLOW_PLUGIN
+        return [*own, *(self._of_plugins or ())]
+
+    def _ask(self) -> asyncio.Task[Sequence[Volume]]:
+        asked = asyncio.create_task(all_volumes(self._engine))  # noqa: TID251 - it outlasts a `read`
+        asked.add_done_callback(
+            lambda done: done.cancelled() or done.exception()
+        )  # or it is logged
+        return asked
+
+
+async def all_volumes(
+    engine: Engine, table: Callable[[], str] = mount_table, driver: str = ""
+) -> Sequence[Volume]:
+    """The volumes as the engine lists them, or those of one *driver*; one that does not answer has
+    only its name. Raises RuntimeFailure."""
     api = await engine.connect()
     hanging = [] if at_least(api.api_version, ALWAYS_LISTS) else await _hanging(table())
-    filters = {"name": f"^{other_than(hanging)}"} if hanging else None
+    filters = {"name": f"^{other_than(hanging)}"} if hanging else {}
+    filters |= {"driver": driver} if driver else {}
     try:
-        listed = (await engine.read(api.volumes, filters))["Volumes"] or ()
+        listed = (await engine.read(api.volumes, filters or None))["Volumes"] or ()
     except RuntimeFailure as failure:
         why = f"{failure}; a volume plugin can hold up its list of volumes"
         raise RuntimeFailure(why, temporary=failure.temporary, status=failure.status) from failure

@@ -48,7 +48,7 @@ from agent.runtime.containers.volume_folders import (
     is_seen,
     look_at,
 )
-from agent.runtime.containers.volume_list import all_volumes
+from agent.runtime.containers.volume_list import VolumeList
 from agent.runtime.containers.volume_options import with_fitting_volumes
 from agent.runtime.containers.volume_places import (
     SHARED,
@@ -82,9 +82,8 @@ class Volumes:
     had."""
 
     def __init__(self, engine: Engine, owner: Owner, book: Path | None) -> None:
-        self._engine = engine
-        self._owner = owner
-        self._file = book
+        self._engine, self._owner, self._file = engine, owner, book
+        self.listing = VolumeList(engine)
         self._disks = DataDisks(book and book.absolute().with_name(NOTES))
         self._book: dict[str, str] = _read(book)
         """The full name by the engine's name of a volume; and with the prefix SHARED, by a volume's
@@ -105,7 +104,7 @@ class Volumes:
 
     async def here(self) -> Sequence[str]:
         """The full names of all volumes whose data is on this machine."""
-        listed = await all_volumes(self._engine)
+        listed = await self.listing.read()
         there = {each["Name"]: self._full_name(each) for each in listed}
         mine = {name: full for name, full in there.items() if full}
         self._remember(mine)
