@@ -7,11 +7,12 @@ import click
 
 from cli.completion import completes
 from cli.context_servers import remaining, store_servers, update_context, with_new
-from cli.formatting import coloured, count
+from cli.formatting import coloured
 from cli.output import document_option, listing, print_document
 from cli.safe_output import outlast_readers
 from cli.scope import Scope, confirm, finish, timeout_option, with_scope, yes_option
 from cli.screen import Screen
+from cli.server_votes import answering, consequence, is_needed, may_fail
 from cli.tables import table
 from orb.cluster import ServerView, StatusView
 from orb.config_kinds import SERVER_NAME, ServerAddress, parse_server
@@ -34,7 +35,7 @@ class New(NamedTuple):
     name: str
     place: ServerAddress
     may_be_old: bool = False
-    """Whether the member with this name and address may still be the one to replace."""
+    """Whether the member with this name and address may be the one to replace: it is silent."""
     may_remove: bool = False
 
 
@@ -100,7 +101,7 @@ def remove(scope: Scope, *, name: str, yes: bool) -> None:
     gone = _find(view, name)
     if gone is None:
         raise NotFound(f"there is no server {name!r}", remedy="`orbctl server list` shows them")
-    confirm(_consequence(view, gone), yes=yes)
+    confirm(consequence(view, gone), yes=yes)
 
     async def work(client: "Client") -> None:
         await client.remove_server(name)
@@ -150,7 +151,8 @@ def replace(scope: Scope, *, old: str, new: str, yes: bool, timeout: float) -> N
             await _remove_old(client, view, old, str(chosen.place.client))
             click.echo(f"server {old} is removed")
         leaves = old if gone is not None and old != chosen.name else ""
-        joining = chosen._replace(may_be_old=begun and old == chosen.name, may_remove=yes)
+        may_be_old = begun and old == chosen.name and old not in answering(view)
+        joining = chosen._replace(may_be_old=may_be_old, may_remove=yes)
         address = await _join_in_time(client, joining, leaves, timeout)
         listed = with_new(client.context, address, gone.address if gone else "")
         update_context(client.context, listed)
@@ -240,6 +242,7 @@ async def _join(client: "Client", new: New, leaves: str) -> str:
                 await client.add_server(new.name, str(new.place.client), str(new.place.peer))
                 is_added = True
             view = await client.status()
+            new = new._replace(may_be_old=new.may_be_old and new.name not in answering(view))
             if new.may_be_old and _is_former_learner(view, new):
                 is_added = False  # also if the answer is lost
                 await client.remove_server(new.name)
@@ -303,7 +306,7 @@ async def _take_next_step(
         if not found.healthy:  # it may have lost its folder too, which servers of 0.1 do not tell
             advice = f"if it has lost its data, {_how_to_replace(new)}"
             return f"is a member already, but does not answer; {advice}", True
-        return f"has a vote; {_may_fail(view, 0)}", True
+        return f"has a vote; {may_fail(view, 0)}", True
     _check_version(found)
     if not found.healthy or found.behind is None:
         return _why_silent(found, new), False
@@ -334,7 +337,7 @@ def _how_to_replace(new: New) -> str:
 
 async def _give_vote(client: "Client", view: StatusView, new: New, leaves: str) -> tuple[str, bool]:
     """The next step once *new* has all data. *leaves* goes first, unless a majority needs it."""
-    goes_later = _is_needed(view, leaves)
+    goes_later = is_needed(view, leaves)
     try:
         if leaves and not goes_later and await _remove_old(client, view, leaves):
             return f"has all data; {leaves} is removed", False
@@ -344,7 +347,7 @@ async def _give_vote(client: "Client", view: StatusView, new: New, leaves: str) 
         await client.promote_server(new.name)
     except Conflict as error:
         return f"has all data, but cannot vote yet: {error.message}", False
-    return f"has a vote; {_may_fail(view, +1)}", not goes_later
+    return f"has a vote; {may_fail(view, +1)}", not goes_later
 
 
 async def _remove_last(
@@ -361,12 +364,6 @@ async def _remove_last(
     return f"already has a vote; {leaves} is removed", True
 
 
-def _is_needed(view: StatusView, name: str) -> bool:
-    """Whether the server answers, and the other voters alone would have no majority that does."""
-    answering = {one.name for one in view.servers if one.healthy} & _voters(view)
-    return name in answering and 2 * (len(answering) - 1) <= len(_voters(view)) - 1
-
-
 def _check_version(found: ServerView) -> None:
     """Raise Conflict for a server that the others ignore: it would never catch up."""
     if found.too_old:
@@ -378,22 +375,3 @@ def _check_version(found: ServerView) -> None:
 
 def _find(view: StatusView, name: str) -> ServerView | None:
     return next((one for one in view.servers if one.name == name), None)
-
-
-def _voters(view: StatusView) -> set[str]:
-    return {one.name for one in view.servers if one.role != "learner"}
-
-
-def _may_fail(view: StatusView, more: int, gone: str = "") -> str:
-    """How many voters may fail. Those that have failed are named, unless they are *gone*."""
-    voters, staying = len(_voters(view)) + more, _voters(view) - {gone}
-    verb = "votes" if voters == 1 else "vote"
-    failed = [one.name for one in view.servers if one.name in staying and not one.healthy]
-    already = f" (unreachable already: {', '.join(failed)})" if failed else ""
-    return f"{count(voters, 'server')} {verb} now, {(voters - 1) // 2} may fail{already}"
-
-
-def _consequence(view: StatusView, gone: ServerView) -> str:
-    state = "answers and will stop" if gone.healthy else "does not answer"
-    left = _may_fail(view, 0 if gone.role == "learner" else -1, gone.name)
-    return f"{gone.name} {state}; {left}. To add it again, start it with an empty folder."

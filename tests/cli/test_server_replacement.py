@@ -153,3 +153,24 @@ def test_a_dead_learner_is_removed_once_its_successor_answers_at_its_address(
     cluster.status, cluster.calls = a_status(servers=(leader, dead)), Calls()
     result = orbctl("server", "replace", "s4", S4, "--timeout", "5s", *words)
     assert (result.exit_code, len(cluster.asked("RemoveServer"))) == (1 - removals, removals)
+
+
+@pytest.mark.parametrize("is_silent_at_first", [False, True])
+def test_a_learner_that_has_answered_stays_when_its_predecessor_returns(
+    orbctl: Orbctl, cluster: FakeCluster, *, is_silent_at_first: bool
+) -> None:
+    leader = replace(a_server("s1", "leader"), version="0.2.0")
+    good = replace(a_server("s4", "learner"), version="0.2.0", behind=0)
+    slow = replace(good, behind=5_000)
+    shadowed = replace(slow, healthy=False, version="", has_lost_folder=True)
+    seen = [replace(slow, healthy=False)] * is_silent_at_first + [slow, shadowed, good]
+
+    class Calls(list[tuple[str, Message]]):
+        def append(self, call: tuple[str, Message]) -> None:
+            super().append(call)
+            if call[0] == "Get" and seen:
+                cluster.status = a_status(servers=(leader, seen.pop(0)))
+
+    cluster.calls = Calls()
+    result = orbctl("server", "replace", "s4", S4, "--timeout", "30s", "-y")
+    assert (result.exit_code, cluster.asked("RemoveServer"), seen) == (0, [], []), result.output
