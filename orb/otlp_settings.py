@@ -2,6 +2,7 @@
 
 import os
 import re
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Final, Literal
 from urllib.parse import SplitResult, unquote, urlsplit
@@ -29,21 +30,28 @@ def setting(signal: Signal, name: str) -> str:
 
 
 def headers(signal: Signal) -> tuple[tuple[str, str], ...]:
-    """The headers of each message, without those that gRPC cannot send as text."""
+    """The headers of each message. Of those with the same name, the last one counts."""
+    return tuple(dict(_sendable(signal)).items())
+
+
+def header_warnings(signal: Signal) -> Iterator[str]:
+    """Why `headers` leaves out parts of the variable. They do not repeat it: it has tokens."""
+    pairs = _sendable(signal)
+    if len(pairs) < sum(bool(one.strip()) for one in setting(signal, "HEADERS").split(",")):
+        yield "a header for the collector is left out: write name=value"
+    if len(dict(pairs)) < len(pairs):
+        yield "a header for the collector is named twice: only its last value is sent"
+
+
+def _sendable(signal: Signal) -> list[tuple[str, str]]:
+    """The headers that gRPC can send as text."""
     pairs = (pair.split("=", 1) for pair in setting(signal, "HEADERS").split(",") if "=" in pair)
-    found = {unquote(name).strip().lower(): unquote(value).strip() for name, value in pairs}
-    return tuple(
+    found = ((unquote(name).strip().lower(), unquote(value).strip()) for name, value in pairs)
+    return [
         (name, value)
-        for name, value in found.items()
+        for name, value in found
         if _HEADER_NAME.fullmatch(name) and _HEADER_VALUE.fullmatch(value)
-    )
-
-
-def omits_headers(signal: Signal) -> bool:
-    """Whether `headers` leaves out a part of the variable."""
-    return len(headers(signal)) < sum(
-        bool(one.strip()) for one in setting(signal, "HEADERS").split(",")
-    )
+    ]
 
 
 def tls_files(signal: Signal) -> list[bytes | None]:

@@ -16,7 +16,15 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 from orb.errors import InvalidInput
 from orb.logs import Logger
 from orb.metric_tables import ONE, Distribution, Family, Kind, Table
-from orb.otlp_settings import Signal, has_tls, headers, omits_headers, place_of, setting, tls_files
+from orb.otlp_settings import (
+    Signal,
+    has_tls,
+    header_warnings,
+    headers,
+    place_of,
+    setting,
+    tls_files,
+)
 from orb.passwords import discreet
 
 if TYPE_CHECKING:
@@ -233,8 +241,8 @@ def _connection(endpoint: str, signal: Signal) -> dict[str, Any]:
     at the compression `none`, and ignores a client's certificate without a private authority."""
     from grpc import Compression
 
-    if omits_headers(signal):
-        log.warning("a header for the collector is left out: write name=value", of=signal.lower())
+    for warning in header_warnings(signal):
+        log.warning(warning, of=signal.lower())
     is_gzip = setting(signal, "COMPRESSION").strip().lower() == "gzip"
     tls = _credentials(signal) if has_tls(endpoint) else None
     return {

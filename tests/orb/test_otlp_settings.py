@@ -149,6 +149,13 @@ def test_a_malformed_header_is_reported_without_its_token(name: str) -> None:
     )
 
 
+def test_a_repeated_header_is_not_called_malformed() -> None:
+    logged = log_of_start("http://127.0.0.1:1", HEADERS="x-key=hunter1,X-Key=hunter2")
+    assert {line for line in logged.splitlines() if "header" in line} == {
+        "a header for the collector is named twice: only its last value is sent"
+    }
+
+
 def test_a_program_starts_without_the_files_of_the_client(tmp_path: Path) -> None:
     missing = str(tmp_path / "missing.pem")
     logged = log_of_start("https://127.0.0.1:1", CLIENT_KEY=missing, CLIENT_CERTIFICATE=missing)
