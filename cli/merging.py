@@ -1,6 +1,6 @@
 """Merges concurrent changes of an app, unless both changed the same part."""
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final, NamedTuple
 
@@ -51,9 +51,23 @@ def clashes(
     mine = _with_stored_reservations(_as_declared(mine), _as_declared(base), reserving)
     changed = touched(base, theirs).union(since)
     both = touched(base, mine, reserving) & touched(mine, theirs) & changed
-    writers = second_writers(merged(base, mine, theirs, reserving), theirs, mine)
+    whole = merged(base, mine, theirs, reserving)
+    chosen = _Versions(*(_as_declared(one).services for one in (base, mine, theirs))).merged(())
+    both = both.union(*(_lost_needs(one, whole) for one in chosen if one.name not in both))
+    writers = second_writers(whole, theirs, mine)
     is_rename = may_be_renamed if missing(base.services, mine.services) else is_likely_renamed
     return sorted(both.union(f"who writes to {one.data}" for one in writers if is_rename(one)))
+
+
+def _lost_needs(service: ServiceSpec, whole: AppSpec) -> Iterator[str]:
+    """What one side has given a service, and the other has removed or changed. A new content may
+    not be meant for it: equal files of two binds share a name, such as `a/.env` and `b/.env`."""
+    services = by_name(whole.services)
+    if any(one.required and one.service not in services for one in service.depends_on):
+        yield f"what {service.name} depends on"
+    files = services[service.name].task.container.files
+    lost = (one for one in service.task.container.files if one not in files)
+    yield from (f"{one.target} of {service.name}" for one in lost)
 
 
 def touched(old: AppSpec, new: AppSpec, reserving: Collection[str] = ()) -> frozenset[str]:

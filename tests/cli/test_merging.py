@@ -5,7 +5,7 @@ from dataclasses import replace
 from cli.merging import clashes, merged, touched
 from orb.container import NetworkSpec
 from orb.contents import FileKind
-from orb.spec import IDLE_RESERVATION, AppSpec, ServiceSpec
+from orb.spec import IDLE_RESERVATION, AppSpec, Dependency, ServiceSpec
 from tests.factories import (
     a_grant,
     a_service_spec,
@@ -78,6 +78,31 @@ def test_a_service_sees_the_config_that_the_other_one_has_changed() -> None:
 
     base, mine = configured(b"old", web()), configured(b"old", api(), web())
     assert merged(base, mine, configured(b"new", web())) == configured(b"new", api(), web())
+
+
+def test_a_new_user_of_a_file_does_not_go_together_with_a_new_content() -> None:
+    """`api/.env` began as a copy of `web/.env`, so the app has them under one name."""
+
+    def configured(content: bytes, *services: ServiceSpec) -> AppSpec:
+        file = replace(a_grant("env", content, kind=FileKind.SECRET), target="/app/.env")
+        return an_app_with_files(*(with_files(one, file) for one in services))
+
+    base, changed = configured(b"old", web()), configured(b"only for web", web())
+    added = configured(b"old", api(), web())
+    assert clashes(base, changed, added) == ["/app/.env of api"]
+    assert clashes(base, added, changed) == ["/app/.env of api"]
+    assert clashes(base, changed, configured(b"only for web", api(), web())) == []
+
+
+def test_a_service_is_not_removed_while_the_other_one_begins_to_depend_on_it() -> None:
+    def needing(*, required: bool) -> AppSpec:
+        needs = (Dependency(service="api", required=required),)
+        return shop(api(), replace(web(), depends_on=needs))
+
+    base, removed = shop(api(), web()), shop(web())
+    assert clashes(base, removed, needing(required=True)) == ["what web depends on"]
+    assert clashes(base, needing(required=True), removed) == ["what web depends on"]
+    assert clashes(base, removed, needing(required=False)) == []
 
 
 def test_a_network_is_as_the_one_wants_it_who_has_changed_it() -> None:
