@@ -267,9 +267,15 @@ class TaskSpec:
         """Whether a task of *other* need not be replaced. The publishing of ports and the stop
         signal can change while a task runs, and either spec may have fewer details of mounts."""
         mine, its = self.container, other.container
-        if self == other or (mine.image, mine.files) != (its.image, its.files):
-            return self == other  # compares faster than the rest
-        return _running(self, other) == _running(other, self)
+        if _usual_changes(mine) != _usual_changes(its):
+            return False
+        return self == other or _running(self, other) == _running(other, self)
+
+
+def _usual_changes(container: ContainerSpec) -> tuple[object, ...]:
+    """What most releases change. It compares much faster than the rest."""
+    mounts = [(mount.source, mount.target) for mount in container.mounts]
+    return container.image, container.files, container.environment, container.command, mounts
 
 
 def _running(task: TaskSpec, other: TaskSpec) -> TaskSpec:

@@ -23,7 +23,7 @@ class Real(Toy):
     """A toy cluster whose tasks are placed by the real scheduler."""
 
     def _place(self) -> list[Single]:
-        return list(schedule(self.state, self.now).commands)
+        return list(schedule(self.state, self.now).commands) if self.state.unplaced else []
 
 
 def a_cluster(*services: object, nodes: int = 3) -> Real:
