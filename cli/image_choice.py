@@ -41,7 +41,7 @@ class Pin:
     if_private: "Pin | None" = None
     """What it is if its registry has it, but shows it only after a login."""
     is_shadowed: bool = False
-    """Whether it is what runs, and Orb has given its name to another image."""
+    """Whether it is what runs, and its name means another image on the nodes."""
 
     @property
     def local(self) -> LocalImage | None:
@@ -110,6 +110,26 @@ def of_cluster(
     return Pin(answer.pin, answer.platform)
 
 
+def kept_build(
+    question: ImageQuestion, answer: ImageAnswer, running: Sequence[RunningImage]
+) -> Pin | None:
+    """The build that runs, if the servers name an image of its registry instead: after a prune no
+    node has the name, and one without a task may have an older build under it."""
+    if "@" not in answer.pin or question.pull_policy in {"always", "never"}:
+        return None
+    if (own := next((one for one in running if one.suits(question)), None)) is None:
+        return None
+    note(_keeps_build(question.image))
+    return Pin(own.digest, own.platform, is_shadowed=True)
+
+
+def _keeps_build(image: str) -> str:
+    return (
+        f"{image}: keeping the build that runs, but its registry has an image of that "
+        f"name; `docker pull {image}` before `apply` deploys that"
+    )
+
+
 def note_other_build(
     image: str, pin: Pin, answer: ImageAnswer, running: Sequence[RunningImage], *, is_own: bool
 ) -> None:
@@ -155,10 +175,7 @@ def over_copy_of_nodes(
         return Pin(replaced, is_kept=True)
     if is_identity(copy.digest) and not replaced:
         if is_own and copy.digest in running:
-            note(
-                f"{image}: keeping the build that runs, but its registry has an image of that "
-                f"name; `docker pull {image}` before `apply` deploys that"
-            )
+            note(_keeps_build(image))
             return copy
         note(f"{image}: using the image of its registry, not that of the nodes")
     return Pin(answer.pin)

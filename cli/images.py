@@ -15,6 +15,7 @@ from cli.image_choice import (
     Pin,
     RunningImage,
     chosen,
+    kept_build,
     may_be_outdated,
     may_be_replaced,
     normal_name,
@@ -269,7 +270,10 @@ async def _checked_copies(
         for question in answers
     }
     runs = {question: [one.digest for one in images[question]] for question in answers}
-    found = {each: of_cluster(each, answer, images[each]) for each, answer in answers.items()}
+    own = filter(here.builds, answers)
+    kept = {each: pin for each in own if (pin := kept_build(each, answers[each], images[each]))}
+    others = (each for each in answers if each not in kept)
+    found = {each: of_cluster(each, answers[each], images[each]) for each in others}
     copies = [each for each, pin in found.items() if may_be_replaced(each, pin, runs[each])]
     found |= {
         each: over_copy_of_nodes(each, found[each], runs[each], answer, is_own=here.builds(each))
@@ -277,7 +281,7 @@ async def _checked_copies(
     }
     for each, pin in found.items():
         note_other_build(each.image, pin, answers[each], images[each], is_own=here.builds(each))
-    return found
+    return found | kept
 
 
 class _Here:

@@ -7,7 +7,7 @@ import pytest
 from orb.v1 import control_pb2 as pb
 from tests.cli.conftest import Orbctl
 from tests.cli.fake_control import FakeCluster
-from tests.cli.test_image_choice import IMAGE, NEWER, add_service, services_run
+from tests.cli.test_image_choice import IMAGE, NEWER, OLDER, add_service, services_run
 from tests.cli.test_images import engine, pinned, rolled_out, write
 
 __all__ = ["engine", "rolled_out"]
@@ -22,6 +22,10 @@ KEEPS = (
     "has it"
 )
 KEEPS_BUILD = KEEPS.replace("apply from", "use `apply --build`, or apply from")
+KEEPS_OVER_REGISTRY = (
+    f"{IMAGE}: keeping the build that runs, but its registry has an image of that name; "
+    f"`docker pull {IMAGE}` before `apply` deploys that"
+)
 REPLACES = (
     f"warning: {IMAGE}: sha256:333333333333 of the nodes replaces the image that runs; all "
     "environments share this name, so it may be the build of another one"
@@ -84,3 +88,27 @@ def test_the_registry_still_decides_about_an_image_without_a_build(
     result = orbctl("apply")
     note = f"{IMAGE}: using the image of its registry, not that of the nodes\n"
     assert (pinned(cluster), result.stderr) == ((NEWER, ""), note)
+
+
+@pytest.mark.parametrize(
+    "case",
+    [
+        (OURS, "build: .", "", (OURS, AMD), [KEEPS_OVER_REGISTRY]),
+        (OURS, "build: .", "pull_policy: always", (NEWER, ""), []),
+        (OURS, "build: .", f"platform: {ARM}", (NEWER, ARM), []),
+        (OURS, "", "", (NEWER, ""), []),
+        (OLDER, "build: .", "", (NEWER, ""), []),
+    ],
+)
+def test_the_registry_does_not_replace_a_build_whose_name_the_nodes_have_lost(
+    orbctl: Orbctl,
+    cluster: FakeCluster,
+    home: Path,
+    case: tuple[str, str, str, tuple[str, str], list[str]],
+) -> None:
+    running, build, line, deployed, notes = case
+    builds_run(cluster, {"web": running})
+    cluster.images[IMAGE] = cluster.registries[IMAGE] = pb.ImageAnswer(pin=NEWER)
+    write(home, f"image: {IMAGE}", build, line)
+    result = orbctl("apply")
+    assert (pinned(cluster), result.stderr.splitlines()) == (deployed, notes)
