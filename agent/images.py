@@ -8,6 +8,7 @@ from typing import Final
 
 from agent.image_cleanup import LOOK_EVERY_SECONDS, ImageCleanup, ImageLedger
 from agent.partials import Partials
+from agent.received_tags import note_tag, restore_tag
 from agent.receiving import Receiving, name_for
 from agent.registry_answers import RegistryAnswers
 from agent.restarts import restart_on_failure
@@ -116,6 +117,7 @@ class Images:
             return
         container = assignment.spec.container
         exact = pinned_name(with_tag(container.image), container.image_digest)
+        await restore_tag(store, self._ledger, container.image_digest)
         if await store.is_there(exact, assignment.spec.placement.platform):
             self._ledger.needed(container.image_digest, self._clock.now())
         elif container.pull_policy != "never" and not is_identity(container.image_digest):
@@ -127,6 +129,7 @@ class Images:
             name = name_for(brought.pin, container.image)
             await store.tag(brought.pin, name)
             self._ledger.brought(brought.pin, name, self._clock.now())
+        await note_tag(store, self._ledger, container.image_digest)
 
     async def _pull(self, store: ImageStore, assignment: Assignment, say: Say) -> None:
         """Pull the image from its registry, or a pinned one from another node. Raises
@@ -315,6 +318,7 @@ class Images:
         self._put(pb.AgentMessage(image_found=found))
 
     async def _look(self, store: ImageStore, question: pb.AskImage, found: pb.ImageFound) -> None:
+        await restore_tag(store, self._ledger, question.pin)
         if question.HasField("fetch"):
             await self._fetch(store, question, found)
         if question.pin:
