@@ -49,9 +49,13 @@ class _Ending:
             self.steps += outer.steps
 
     def __call__(self, number: int, _frame: object) -> None:
-        signal.signal(number, signal.SIG_DFL)
-        for step in self.steps:
-            step()
+        # `timeout` sends it twice: to the command and to its group. Programs would inherit SIG_IGN.
+        signal.signal(number, lambda _number, _frame: None)
+        try:
+            for step in self.steps:
+                step()
+        finally:
+            signal.signal(number, signal.SIG_DFL)
         signal.raise_signal(number)
 
 

@@ -108,6 +108,18 @@ with before_end(lambda: print("outer", flush=True)):
     assert (ended.returncode, ended.stdout) == (-signal.SIGTERM, b"inner\nouter\n")
 
 
+def test_a_repeated_signal_does_not_cut_the_steps_short() -> None:
+    program = """
+import signal
+from cli.signals import before_end
+with before_end(lambda: print("stored", flush=True)):
+    with before_end(lambda: signal.raise_signal(signal.SIGTERM)):
+        signal.raise_signal(signal.SIGTERM)
+"""
+    ended = subprocess.run([sys.executable, "-c", program], capture_output=True, check=False)
+    assert (ended.returncode, ended.stdout) == (-signal.SIGTERM, b"stored\n")
+
+
 def test_a_failed_release_is_undone_also_after_a_repeated_apply(
     orbctl: Orbctl, cluster: FakeCluster
 ) -> None:
