@@ -3,6 +3,7 @@
 import re
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import lru_cache
 from operator import le
 from typing import Final, TypeVar
 
@@ -109,8 +110,13 @@ def checked_report(report: Report) -> Report:
             raise InvalidInput(f"the report of task {report.task} is too large")
     if not report.message:
         return report
-    hidden = discreet(report.message[:MESSAGE_CHARACTERS_MAX])  # older agents send passwords
-    return replace(report, message=hidden[:MESSAGE_CHARACTERS_MAX])
+    return replace(report, message=_hidden(report.message[:MESSAGE_CHARACTERS_MAX]))
+
+
+@lru_cache(maxsize=1024)  # it costs more than the rest of a report, and replicas fail alike
+def _hidden(message: str) -> str:
+    """Older agents send passwords."""
+    return discreet(message)[:MESSAGE_CHARACTERS_MAX]
 
 
 def _folders(report: Report) -> tuple[tuple[str, ...], ...]:
