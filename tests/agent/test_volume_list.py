@@ -135,3 +135,13 @@ async def test_the_first_list_waits_for_the_plugins() -> None:
             await volumes.read()
     asyncio.get_running_loop().call_soon(engine.answers.set)
     assert await names_in(volumes) == (["db", "cloud"], "")
+
+
+async def test_two_callers_at_once_do_not_blame_a_plugin() -> None:
+    volumes = VolumeList(engine := WithPlugin(), seconds=3_600)
+    engine.answers.set()
+    await volumes.read()
+    engine.answers.clear()
+    both = asyncio.gather(names_in(volumes), names_in(volumes))
+    asyncio.get_running_loop().call_soon(engine.answers.set)
+    assert await both == [(["db", "cloud"], "")] * 2

@@ -26,7 +26,7 @@ LOOK_SECONDS: Final = 1.0
 PLUGINS_SECONDS: Final = 5.0
 """After this long, the plugins' last answer counts. The engine waits a minute for each of them."""
 SLOW_PLUGIN: Final = (
-    "a volume plugin does not answer, and holds up tasks with new volumes: restart it"
+    "a volume plugin is slow or hangs, and holds up tasks with new volumes: restart it if it hangs"
 )
 _MOUNTED: Final = re.compile(r".*/volumes/([\w.-]+)/_data")
 _LOOKUPS: Final[Lookups[bool]] = Lookups()
@@ -40,10 +40,15 @@ class VolumeList:
         self._asked: asyncio.Task[Sequence[Volume]] | None = None
         self._of_plugins: Sequence[Volume] | None = None
         """None: not known yet. Then `read` waits: servers take a missing volume for deleted."""
+        self._turn = asyncio.Lock()
         self.trouble = ""
 
     async def read(self) -> Sequence[Volume]:
-        """The volumes, for one caller at a time. Raises RuntimeFailure."""
+        """The volumes. Raises RuntimeFailure."""
+        async with self._turn:  # another caller's request would look like one that hangs
+            return await self._read()
+
+    async def _read(self) -> Sequence[Volume]:
         is_new, is_known = self._asked is None, self._of_plugins is not None
         asked = self._asked = self._asked or self._ask()
         if is_new or not is_known:
@@ -63,9 +68,8 @@ class VolumeList:
 
     def _ask(self) -> asyncio.Task[Sequence[Volume]]:
         asked = asyncio.create_task(all_volumes(self._engine))  # noqa: TID251 - it outlasts a `read`
-        asked.add_done_callback(
-            lambda done: done.cancelled() or done.exception()
-        )  # or it is logged
+        # An error that nobody fetches would be logged.
+        asked.add_done_callback(lambda done: done.cancelled() or done.exception())
         return asked
 
 
