@@ -46,8 +46,6 @@ class Brought:
     name: str
     """Its name in the engine; empty if it came before its release, and no task has needed it."""
     needed_at: Millis
-    identity: str = ""
-    """The engine's ID, if only a tag of Orb links the image to its pin: a prune may remove that."""
 
 
 class ImageLedger:
@@ -73,11 +71,6 @@ class ImageLedger:
         if (image := self.images.get(pin)) is not None:
             self._change({**self.images, pin: replace(image, needed_at=now)})
 
-    def identified(self, pin: str, identity: str) -> None:
-        """Note the engine's ID of an image; ignored if Orb has not pulled it."""
-        if (image := self.images.get(pin)) is not None and image.identity != identity:
-            self._change({**self.images, pin: replace(image, identity=identity)})
-
     def gone(self, pin: str) -> None:
         """Drop an image from the ledger."""
         self._change({key: one for key, one in self.images.items() if key != pin})
@@ -89,7 +82,7 @@ class ImageLedger:
         try:
             self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
             fresh = self._path.with_suffix(".new")
-            fresh.write_text(json.dumps([_entry(image) for image in images.values()]))
+            fresh.write_text(json.dumps([asdict(image) for image in images.values()]))
             fresh.replace(self._path)
         except OSError as error:  # a full disk: the next change writes it again
             log.warning("the list of images was not written", why=str(error))
@@ -197,11 +190,6 @@ def _free_share(folder: str) -> float:
         return 1.0
     amounts = ((disk.f_bavail, disk.f_blocks), (disk.f_favail, disk.f_files))
     return min((free / total for free, total in amounts if total > 0 and free >= 0), default=1.0)
-
-
-def _entry(image: Brought) -> dict[str, object]:
-    """Without an empty `identity`: an older agent drops a list with unknown fields."""
-    return {key: one for key, one in asdict(image).items() if one or key != "identity"}
 
 
 def _read(path: Path) -> dict[str, Brought]:

@@ -3,12 +3,13 @@
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 from agent.image_cleanup import LOOK_EVERY_SECONDS, ImageCleanup, ImageLedger
 from agent.partials import Partials
-from agent.received_tags import note_tag, restore_tag
+from agent.received_tags import ReceivedTags
 from agent.receiving import Receiving, name_for
 from agent.registry_answers import RegistryAnswers
 from agent.restarts import restart_on_failure
@@ -84,6 +85,7 @@ class Images:
         self._registries = RegistryAnswers(self._put, clock)
         self._outbox: list[pb.AgentMessage] = []
         self._ledger = ImageLedger(partials.folder)
+        self._tags = ReceivedTags(self._ledger, partials.folder)
         self._cleanup = store and ImageCleanup(store, self._ledger, clock, self._put, days)
         self._group = asyncio.TaskGroup()
 
@@ -93,6 +95,10 @@ class Images:
             if self._cleanup:
                 cleanup = restart_on_failure("old images", self._cleanup.run, self._clock)
                 self._group.create_task(cleanup, name="old images")
+            if self._store is not None:
+                note = partial(self._tags.note_all, self._store, self._clock)
+                tags = restart_on_failure("received tags", note, self._clock)
+                self._group.create_task(tags, name="received tags")
             await restart_on_failure("partial images", self._remove_partials, self._clock)
 
     async def _remove_partials(self) -> None:
@@ -117,7 +123,7 @@ class Images:
             return
         container = assignment.spec.container
         exact = pinned_name(with_tag(container.image), container.image_digest)
-        await restore_tag(store, self._ledger, container.image_digest)
+        await self._tags.restore(store, container.image_digest)
         if await store.is_there(exact, assignment.spec.placement.platform):
             self._ledger.needed(container.image_digest, self._clock.now())
         elif container.pull_policy != "never" and not is_identity(container.image_digest):
@@ -129,7 +135,7 @@ class Images:
             name = name_for(brought.pin, container.image)
             await store.tag(brought.pin, name)
             self._ledger.brought(brought.pin, name, self._clock.now())
-        await note_tag(store, self._ledger, container.image_digest)
+        await self._tags.note(store, container.image_digest)
 
     async def _pull(self, store: ImageStore, assignment: Assignment, say: Say) -> None:
         """Pull the image from its registry, or a pinned one from another node. Raises
@@ -318,7 +324,7 @@ class Images:
         self._put(pb.AgentMessage(image_found=found))
 
     async def _look(self, store: ImageStore, question: pb.AskImage, found: pb.ImageFound) -> None:
-        await restore_tag(store, self._ledger, question.pin)
+        await self._tags.restore(store, question.pin)
         if question.HasField("fetch"):
             await self._fetch(store, question, found)
         if question.pin:

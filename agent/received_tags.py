@@ -4,22 +4,70 @@ Of an image that a container uses, `docker system prune -a` leaves only the tag 
 Without this, the next task would fail although its image is here.
 """
 
+import json
 from contextlib import suppress
+from pathlib import Path
+from typing import Final
 
-from agent.image_cleanup import ImageLedger
+from agent.image_cleanup import LOOK_EVERY_SECONDS, ImageLedger
 from agent.runtime.base import ImageStore, RuntimeFailure
+from orb.clock import Clock
 from orb.images import received_name
+from orb.logs import Logger
+
+FILE: Final = "received.json"
+"""Not a part of the ledger: an older agent drops a ledger with unknown fields."""
+
+log = Logger("images")
 
 
-async def note_tag(store: ImageStore, ledger: ImageLedger, pin: str) -> None:
-    """Remember which image has the tag, before a task starts. Raises RuntimeFailure."""
-    if pin in ledger.images and (identity := await store.identity(received_name(pin))):
-        ledger.identified(pin, identity)
+class ReceivedTags:
+    """The engine's IDs of the images in *ledger* that have such a tag, in a file of *folder*."""
+
+    def __init__(self, ledger: ImageLedger, folder: Path) -> None:
+        self._ledger = ledger
+        self._path = folder / FILE
+        self._identities = _read(self._path)
+
+    async def note_all(self, store: ImageStore, clock: Clock) -> None:
+        """Remember the images that are here already: an older agent may have started tasks."""
+        for pin in list(self._ledger.images):
+            while not await self.note(store, pin):
+                await clock.sleep(LOOK_EVERY_SECONDS)
+
+    async def note(self, store: ImageStore, pin: str) -> bool:
+        """Remember which image has the tag. False if a later try may tell more."""
+        if pin not in self._ledger.images:
+            return True
+        try:
+            identity = await store.identity(received_name(pin))
+        except RuntimeFailure as failure:  # a task can start without it
+            return not failure.temporary
+        if identity and identity != self._identities.get(pin):
+            known = self._identities | {pin: identity}
+            self._identities = {key: known[key] for key in known if key in self._ledger.images}
+            self._write()
+        return True
+
+    async def restore(self, store: ImageStore, pin: str) -> None:
+        """Tag the image again if it has lost the tag. Raises RuntimeFailure."""
+        identity = self._identities.get(pin) if pin in self._ledger.images else None
+        if identity and not await store.identity(pin):
+            with suppress(RuntimeFailure):  # the image is gone too
+                await store.tag(identity, received_name(pin))
+
+    def _write(self) -> None:
+        try:
+            fresh = self._path.with_suffix(".new")
+            fresh.write_text(json.dumps(self._identities))
+            fresh.replace(self._path)
+        except OSError as error:  # a full disk: the next change writes it again
+            log.warning("the list of received images was not written", why=str(error))
 
 
-async def restore_tag(store: ImageStore, ledger: ImageLedger, pin: str) -> None:
-    """Tag the image again if it has lost the tag. Raises RuntimeFailure."""
-    brought = ledger.images.get(pin)
-    if brought is not None and brought.identity and not await store.identity(pin):
-        with suppress(RuntimeFailure):  # the image is gone too
-            await store.tag(brought.identity, received_name(pin))
+def _read(path: Path) -> dict[str, str]:
+    """Empty if the file is missing or damaged: `note_all` fills it again."""
+    try:
+        return {pin: str(one) for pin, one in json.loads(path.read_text()).items()}
+    except (OSError, ValueError, AttributeError):
+        return {}

@@ -1,5 +1,7 @@
 """A received image is still found after a prune has removed the tag that names its pin."""
 
+import asyncio
+import json
 from pathlib import Path
 
 import pytest
@@ -14,12 +16,25 @@ from tests.agent.test_images import ARCHIVE, PIN, Bench, pinned, with_bench
 pins = pytest.mark.parametrize("pin", [f"sha256:{'e' * 64}", f"app@sha256:{'d' * 64}"])
 
 
-def pruned(folder: Path, pin: str) -> FakeImages:
-    """An engine that has run the image, which it knows as PIN, and has lost its tags since."""
+def received(folder: Path, pin: str) -> FakeImages:
+    """An engine that has received the image, and knows it as PIN."""
     store = FakeImages()
     store.add(received_name(pin), ARCHIVE)
     ImageLedger(folder / "images").brought(pin, "app:v1", Millis(1))
-    with_bench(folder, lambda bench: bench.have(pinned(pin, pull_policy="never")), store)
+    return store
+
+
+def pruned(folder: Path, pin: str) -> FakeImages:
+    """An engine that has run the image, and has lost its tags since."""
+    store = FakeImages()
+
+    async def story(bench: Bench) -> None:
+        await asyncio.sleep(0)  # the image arrives after the agent's first look
+        store.add(received_name(pin), ARCHIVE)
+        bench.images._ledger.brought(pin, "app:v1", Millis(1))
+        await bench.have(pinned(pin, pull_policy="never"))
+
+    with_bench(folder, story, store)
     store.names.clear()
     return store
 
@@ -48,6 +63,18 @@ def test_the_node_offers_it_unless_it_is_gone(tmp_path: Path, pin: str, *, is_go
     with_bench(tmp_path, story, pruned(tmp_path, pin))
 
 
-def test_other_images_are_listed_as_older_agents_read_them(tmp_path: Path) -> None:
-    ImageLedger(tmp_path).brought("a", "", Millis(1))
-    assert (tmp_path / FILE).read_text() == '[{"pin": "a", "name": "", "needed_at": 1}]'
+def test_the_ledger_stays_as_older_agents_read_it(tmp_path: Path) -> None:
+    pruned(tmp_path, f"sha256:{'e' * 64}")
+    [entry] = json.loads((tmp_path / "images" / FILE).read_text())
+    assert list(entry) == ["pin", "name", "needed_at"]
+
+
+@pins
+def test_an_image_whose_task_an_older_agent_has_started_is_found(tmp_path: Path, pin: str) -> None:
+    async def story(bench: Bench) -> None:
+        await asyncio.sleep(0)
+        bench.store.names.clear()
+        await bench.images.answer(pb.AskImage(pin=pin))
+        assert bench.store.names == {received_name(pin): PIN}
+
+    with_bench(tmp_path, story, received(tmp_path, pin))
