@@ -107,7 +107,9 @@ def of_cluster(
     is_foreign = answer.received and all(one.digest != answer.pin for one in running)
     if is_foreign and (own := next((one for one in running if one.suits(question)), None)):
         return Pin(own.digest, own.platform, is_shadowed=True)
-    return Pin(answer.pin, answer.platform)
+    # A build that one service runs may be older than what others have from its registry.
+    is_kept = is_identity(answer.pin) and answer.pin in same and question.pull_policy != "never"
+    return Pin(answer.pin, answer.platform, is_kept=is_kept)
 
 
 def kept_build(

@@ -112,3 +112,24 @@ def test_the_registry_does_not_replace_a_build_whose_name_the_nodes_have_lost(
     write(home, f"image: {IMAGE}", build, line)
     result = orbctl("apply")
     assert (pinned(cluster), result.stderr.splitlines()) == (deployed, notes)
+
+
+@pytest.mark.parametrize("registry", [pb.ImageAnswer(pin=NEWER), pb.ImageAnswer(why="timeout")])
+@pytest.mark.parametrize(("policy", "web"), [("missing", NEWER), ("never", OURS)])
+def test_the_build_of_one_service_does_not_replace_the_pushed_image_of_another(
+    orbctl: Orbctl,
+    cluster: FakeCluster,
+    home: Path,
+    registry: pb.ImageAnswer,
+    policy: str,
+    web: str,
+) -> None:
+    builds_run(cluster, {"web": NEWER, "worker": OURS})
+    cluster.images[IMAGE] = pb.ImageAnswer(pin=OURS, platform=AMD, received=True)
+    cluster.registries[IMAGE] = registry
+    write(home, f"image: {IMAGE}", "build: .", f"pull_policy: {policy}")
+    add_service(home, f"worker: {{image: '{IMAGE}', pull_policy: {policy}}}")
+    orbctl("apply", "-d")
+    [request] = cluster.asked("Apply")
+    deployed = {one.name: one.task.container.image_digest for one in request.spec.services}
+    assert deployed == {"web": web, "worker": OURS}
