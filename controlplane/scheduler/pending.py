@@ -16,7 +16,14 @@ from controlplane.scheduler.preempt import room_being_made
 from controlplane.scheduler.sibling_volumes import SiblingVolumes
 from controlplane.scheduler.split_volumes import why_it_waits
 from controlplane.scheduler.waiting_joiners import replicas_by_home, why_global_waits
-from controlplane.state import bound_paths, database_copies, found_volumes, homes, last_uses
+from controlplane.state import (
+    bound_paths,
+    database_copies,
+    found_volumes,
+    homes,
+    last_uses,
+    taken_copies,
+)
 from controlplane.state.cordons import cordoned_home
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.last_tasks import last_placed
@@ -64,7 +71,7 @@ def _grouped(state: State, demands: Demands) -> list[PlacementRequest]:
             if why := is_split or why_global_waits(state, task, by_home) or gives_way:
                 siblings = siblings[0], why
             left, smaller, is_out = _way_back(state, task, siblings) if returns else (False,) * 3
-            is_apart = reserved_node or found_volumes.node_of(state, task.replica)
+            is_apart = reserved_node or _is_marked(state, task.replica)
             claims = (returns, left, is_out, smaller, is_apart and name, stays)
             volume = "" if home else anonymous.volume_of(task)
             own, awaited = _paths(state, task, home, users)
@@ -99,6 +106,11 @@ def _grouped(state: State, demands: Demands) -> list[PlacementRequest]:
             request.tasks.append(name)
     _find_new_services(state, found.values(), copies)
     return [*found.values(), *(_units(state, demands, named, tied) if tied else ())]
+
+
+def _is_marked(state: State, key: ReplicaKey) -> bool:
+    """Whether a record of its own decides about its node, so that it needs its own request."""
+    return bool(found_volumes.node_of(state, key) or taken_copies.node_of(state, key))
 
 
 def _way_back(state: State, task: Task, siblings: Siblings) -> tuple[bool, bool, bool]:
@@ -165,8 +177,16 @@ def _units(
 
     tied.sort(key=order)
     for task, request in tied:
+        request.blocked = request.blocked or _why_it_is_surplus(state, task)
         units.add(task, request)
     return units.finish()
+
+
+def _why_it_is_surplus(state: State, task: Task) -> str:
+    """Why a task with a volume is left until it is stopped, in the pass after a rollback. Its ties
+    follow the lower number of replicas already, and would lead it to the copy of another one."""
+    is_surplus = task.replica.number > state.services[task.replica.owner].spec.replicas
+    return "it is scaled away" if is_surplus and state.spec_of(task).local_volumes else ""
 
 
 def _find_new_services(

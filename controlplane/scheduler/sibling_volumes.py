@@ -6,7 +6,7 @@ from functools import cache, cached_property, partial
 from typing import NamedTuple
 
 from controlplane.scheduler.placement_request import PlacementRequest
-from controlplane.state import last_uses
+from controlplane.state import colocation, last_uses, taken_copies
 from controlplane.state.last_tasks import has_completed_work
 from controlplane.state.records import Use
 from controlplane.state.tables import Node, State
@@ -31,14 +31,45 @@ class SiblingVolumes:
 
     def keep_away(self, waiting: Iterable[PlacementRequest]) -> None:
         """Tell the requests of new replicas where the others have their data. One that has served
-        is left alone: its old task may have stopped for the room on such a node."""
+        is left alone: its old task may have stopped for the room on such a node. One whose copy
+        another has taken counts as new."""
         for request in waiting:
-            if request.home or request.blocked or request.returns or request.current_nodes:
+            if request.blocked or request.current_nodes:
                 continue
             members = (request, *request.companions)
-            for member in members if not any(one.home for one in members) else ():
-                if member.demand.volumes:
-                    self._note(request, member)
+            marked = [key for one in members if (key := self._marked(one)) is not None]
+            if request.home:
+                request.blocked = self._why_taken(request, request.home, marked) if marked else ""
+            elif (marked or not request.returns) and not any(one.home for one in members):
+                for member in members:
+                    if member.demand.volumes:
+                        self._note(request, member)
+
+    def _marked(self, member: PlacementRequest) -> ReplicaKey | None:
+        """Its replica, if another one has taken its copy. It then has a request of its own."""
+        key = member.replica or self._state.tasks[member.tasks[0]].replica
+        return key if taken_copies.node_of(self._state, key) else None
+
+    def _why_taken(
+        self, request: PlacementRequest, home: NodeName, marked: list[ReplicaKey]
+    ) -> str:
+        """Why it must not return to its *home*; empty if it may, or must be beside the other."""
+        state = self._state
+        if any(one.demand.per_node_max > 1 for one in (request, *request.companions)):
+            return ""
+        for key in (one for one in marked if taken_copies.node_of(state, one) == home):
+            spec = state.services[key.owner].spec
+            is_apart = all(one.number == key.number for one in colocation.group(state, key))
+            if spec.is_global or not is_apart or self._takes_turns(key.owner):
+                continue
+            for data in last_uses.named(key, spec.task):
+                if others := {*taken_copies.numbers(state.nodes[home].used, data)} - {key.number}:
+                    return (
+                        f"{key.service}/{min(others)} has taken over its {data.words} on {home}. "
+                        "It starts on another node once that one is ready, unless it has other "
+                        "data there: see `Lost data of a node` in docs/troubleshooting.md"
+                    )
+        return ""
 
     def _note(self, request: PlacementRequest, member: PlacementRequest) -> None:
         state, service = self._state, member.service
@@ -67,7 +98,8 @@ class SiblingVolumes:
         if member.demand.per_node_max or member.demand.ports:
             return not self._takes_turns(member.service)
         lost = self._lost.get(volume, {}).values()
-        if {key.number for key in keys}.difference(*lost):
+        unmarked = {key.number for key in keys if not taken_copies.node_of(self._state, key)}
+        if unmarked.difference(*lost):
             return False
         return {*users.values(), *map(len, lost)} == {1}
 

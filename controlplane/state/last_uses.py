@@ -15,6 +15,7 @@ from controlplane.state.former_folders import image_of, not_replaced, unnamed
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.record_limits import is_of_existing_app, newest
 from controlplane.state.records import Use, found_key
+from controlplane.state.rows import RemovedNode
 from controlplane.state.tables import Node, Service, State, Task
 from orb.data_folders import database_folders, writes_mnesia
 from orb.ids import NodeName, ReplicaKey, ServiceKey, TaskId
@@ -56,9 +57,9 @@ def note(state: State, task: Task, folders: Sequence[str] | None) -> None:
         return
     key, spec = task.replica, state.spec_of(task)
     if state.used_on and found_key(key) in state.used_on and task.desired is Desired.RUN:
-        _drop(state, [found_key(key)])
+        drop(state, [found_key(key)])
     if service.spec.is_global:  # it starts on any node, and goes on with the data there
-        _drop(state, [_unnamed_key(key, folder) for folder in folders or ()])
+        drop(state, [_unnamed_key(key, folder) for folder in folders or ()])
         note_number(state, task, has_unnamed=bool(folders))
         return
     uses = [_use_by(state, task, data) for data in named(key, spec)]
@@ -96,7 +97,7 @@ def give_number(state: State, replica: ReplicaKey, node: NodeName) -> None:
     """Record the number that a global service has on the node."""
     key = number_key(replica)
     if former_number(state.nodes[node], replica.owner) != replica.number:
-        _drop(state, [key])  # it must become the newest, also if the node has had it before
+        drop(state, [key])  # it must become the newest, also if the node has had it before
     record(state, node, [Use(key=key)])
 
 
@@ -135,7 +136,7 @@ def _use_of_image(state: State, key: ReplicaKey, spec: TaskSpec, own: Sequence[s
 def record(state: State, name: NodeName, uses: Iterable[Use]) -> None:
     """Record uses on a node, in place of those with the same keys on any."""
     new = {use.key: use for use in uses if state.used_on.get(use.key) != (name, use)}
-    _drop(state, new)
+    drop(state, new)
     if new:
         node = state.nodes[name]
         indexes.put_node(state, replace(node, used=_newest(state, (*node.used, *new.values()))))
@@ -146,7 +147,8 @@ def _newest(state: State, uses: tuple[Use, ...]) -> tuple[Use, ...]:
     return newest(uses, USES_MAX, lambda use: (OF in use.key, is_of_existing_app(state, use.key)))
 
 
-def _drop(state: State, keys: Collection[str]) -> None:
+def drop(state: State, keys: Collection[str]) -> None:
+    """Delete the uses with these keys."""
     holders = dict.fromkeys(state.used_on[key][0] for key in keys if key in state.used_on)
     for node in (state.nodes[each] for each in holders):
         others = tuple(use for use in node.used if use.key not in keys)
@@ -385,7 +387,7 @@ def number_key(key: ReplicaKey) -> str:
     return f"{'.'.join(key.owner)}/{key.number}{GLOBAL}"
 
 
-def former_number(node: Node, service: ServiceKey) -> int | None:
+def former_number(node: Node | RemovedNode, service: ServiceKey) -> int | None:
     """The number with which a global service has last had data on the node."""
     start = f"{'.'.join(service)}/"
     keys = (use.key.removeprefix(start) for use in reversed(node.used) if use.key.startswith(start))

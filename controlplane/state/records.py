@@ -159,7 +159,7 @@ class Use:
     """A volume: `default.shop.data/1`; an unnamed one: `default.shop.db/1 /data`; the list of those
     that an image declares: `default.shop.db/1 image`; a replica's own copy of a shared volume:
     `default.shop.data/2 of web`; the number of a global replica: `default.shop.db/2 global`;
-    a mark of `found_key`."""
+    a mark of `found_key`, or of controlplane.state.taken_copies."""
     image: str = ""
     """That image."""
     folders: tuple[str, ...] = ()

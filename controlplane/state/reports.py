@@ -12,6 +12,7 @@ from controlplane.state import (
     lost_work,
     path_reports,
     replicas,
+    taken_copies,
 )
 from controlplane.state.commands import (
     TASKS_PER_COMMAND_MAX,
@@ -56,6 +57,7 @@ def report(state: State, stamp: Stamp, command: ReportTasks) -> Answer:
         after = path_reports.explained(state, lost_work.after_preemption(before, after), one)
         has_folders = last_uses.shows_folders(state, after)
         is_noted = has_folders and borrowed_folders.note(state, after, one.keeps)
+        taken_copies.note(state, after)
         last_uses.note(state, after, borrowed_folders.own(state, after, one.keeps))
         if after.state is before.state and after == before:
             taken += is_noted
@@ -64,6 +66,7 @@ def report(state: State, stamp: Stamp, command: ReportTasks) -> Answer:
         taken += 1
         if after.ready and not before.ready:
             ready.append(after)
+            taken_copies.hand_over(state, after)
             former_homes.restore(state, after.replica.owner)
         else:
             _record(state, stamp, before, after)

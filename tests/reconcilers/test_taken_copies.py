@@ -1,0 +1,189 @@
+"""A replica does not return to a copy of a volume that another one has taken since."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.scheduler import schedule
+from controlplane.state.commands import DeleteApp, RegisterNode
+from controlplane.state.tables import Task
+from orb.ids import NodeName
+from orb.spec import Mode, Mount, MountKind, ServiceSpec
+from orb.work import Report
+from tests.factories import a_service_spec, a_volume
+from tests.reconcilers.settling import failed
+from tests.reconcilers.test_down_in_pause import SHOP
+from tests.reconcilers.test_sibling_volumes import (
+    BACKUP,
+    DB,
+    WITH_PORT,
+    WITH_SIDECAR,
+    Cluster,
+    limited,
+    without_n2,
+)
+
+TWO_VOLUMES = a_service_spec("db", mounts=(a_volume(), replace(a_volume("wal"), target="/wal")))
+KINDS = [(DB,), (limited(1),), (WITH_PORT,), (TWO_VOLUMES,), (DB, BACKUP), WITH_SIDECAR]
+TAKEN = (
+    "db/2 has taken over its volume data on n3. It starts on another node once that one is ready, "
+    "unless it has other data there: see `Lost data of a node` in docs/troubleshooting.md"
+)
+
+
+def down(cluster: Cluster) -> None:
+    cluster.do(DeleteApp(app=SHOP))
+    cluster.run(20, 2_000)
+
+
+def adopted(*services: ServiceSpec, nodes: int) -> Cluster:
+    cluster = without_n2(*services, nodes=nodes)
+    down(cluster)
+    cluster.scale(services, 2)
+    assert cluster.places() == ["n1", "n3"]
+    return cluster
+
+
+def reasons(cluster: Cluster) -> list[str]:
+    return [*schedule(cluster.state, cluster.now).pending.values()]
+
+
+@pytest.mark.parametrize("is_deleted_again", [False, True])
+@pytest.mark.parametrize("services", KINDS)
+def test_it_takes_a_free_node(services: tuple[ServiceSpec, ...], *, is_deleted_again: bool) -> None:
+    cluster = adopted(*services, nodes=4)
+    if is_deleted_again:
+        down(cluster)
+    cluster.scale(services, 3)
+    assert cluster.places() == ["n1", "n3", "n4"]
+
+
+@pytest.mark.parametrize("services", KINDS)
+def test_it_waits_for_one(services: tuple[ServiceSpec, ...]) -> None:
+    cluster = adopted(*services, nodes=3)
+    cluster.scale(services, 3)
+    assert cluster.places() == ["n1", "n3", "-"]
+    cluster.add("n4")
+    assert cluster.places() == ["n1", "n3", "n4"]
+
+
+@pytest.mark.parametrize("services", KINDS)
+def test_also_if_its_copy_was_deleted_for_the_other(services: tuple[ServiceSpec, ...]) -> None:
+    cluster = without_n2(*services, nodes=3)
+    cluster.do(RegisterNode(facts=replace(cluster.state.nodes[NodeName("n3")].facts, volumes=())))
+    cluster.scale(services, 2, 3)
+    assert cluster.places() == ["n1", "n3", "-"]
+    cluster.add("n4")
+    assert cluster.places() == ["n1", "n3", "n4"]
+
+
+@pytest.mark.parametrize("service", [DB, limited(1), WITH_PORT])
+def test_also_if_the_other_has_filled_a_gap_of_a_global_service(service: ServiceSpec) -> None:
+    cluster = Cluster(nodes=3)
+    cluster.scale((replace(service, mode=Mode.GLOBAL),), 1)
+    cluster.lose("n1")
+    cluster.run(4)
+    cluster.scale((service,), 2)
+    cluster.add("n4")
+    cluster.scale((service,), 3)
+    assert cluster.places() == ["n3", "n2", "n4"]
+
+
+def test_it_says_why_and_a_higher_limit_lets_it_share_for_good() -> None:
+    cluster = adopted(DB, nodes=3)
+    cluster.scale((DB,), 3)
+    (why,) = reasons(cluster)
+    assert why == (
+        "2 of 2 nodes: its volume there has the data of another replica. To place it: add a node "
+        "that suits it, or set `max_replicas_per_node: 2` if both may write to it."
+    )
+    cluster.scale((limited(2),), 3, 3)
+    cluster.add("n4")
+    cluster.scale((DB,), 3, 0, 3)
+    assert cluster.places() == ["n1", "n3", "n1"]
+
+
+def test_it_can_take_a_copy_in_its_turn() -> None:
+    cluster = Cluster(nodes=4)
+    cluster.scale((DB,), 3)
+    cluster.lose("n1")
+    for replicas in (1, 2):
+        down(cluster)
+        if replicas == 1:
+            facts = cluster.state.nodes[NodeName("n3")].facts
+            cluster.do(RegisterNode(facts=replace(facts, volumes=())))
+        else:
+            cluster.do(RegisterNode(facts=facts))
+        cluster.scale((DB,), replicas)
+    cluster.scale((DB,), 3)
+    assert cluster.places() == ["n2", "n3", "n4"]
+
+
+def test_replicas_that_may_share_return_to_their_data() -> None:
+    cluster = adopted(limited(2), nodes=4)
+    cluster.scale((limited(2),), 3)
+    assert cluster.places() == ["n1", "n3", "n3"]
+
+
+def test_so_do_those_that_have_always_shared_it() -> None:
+    cluster = Cluster(nodes=2)
+    cluster.scale((DB,), 3)
+    cluster.lose("n2")
+    cluster.scale((DB,), 1, 2)
+    cluster.add("n3")
+    cluster.scale((DB,), 3)
+    assert cluster.places() == ["n1", "n1", "n1"]
+
+
+def test_it_does_not_start_empty_while_the_other_has_never_been_ready() -> None:
+    def crashes(task: Task) -> Report | None:
+        return failed(task) if task.node == "n3" and task.wanted else None
+
+    cluster = without_n2(DB, nodes=4)
+    down(cluster)
+    cluster.behaviour = crashes
+    cluster.scale((DB,), 2, 3)
+    assert (cluster.where("db/3"), reasons(cluster)) == (["-"], [TAKEN])
+    cluster.behaviour = lambda _: None
+    cluster.run(60, 10_000)
+    assert cluster.places() == ["n1", "n3", "n4"]
+
+
+class WithAnonymousVolumes(Cluster):
+    """Its tasks report their anonymous volumes."""
+
+    def _step(self, task: Task) -> Report | None:
+        report = super()._step(task)
+        return report and replace(report, keeps=("/config",))
+
+
+def test_nor_does_it_leave_other_data() -> None:
+    own = Mount(kind=MountKind.ANONYMOUS, target="/config")
+    db = a_service_spec("db", mounts=(a_volume(), own))
+    cluster = WithAnonymousVolumes(nodes=4)
+    cluster.scale((db,), 3)
+    cluster.lose("n2")
+    down(cluster)
+    cluster.scale((db,), 2, 3)
+    assert (cluster.places(), reasons(cluster)) == (["n1", "n3", "-"], [TAKEN])
+    cluster.scale((limited(2, db),), 3, 3)
+    assert cluster.places() == ["n1", "n3", "n3"]
+
+
+def test_former_rules_record_nothing() -> None:
+    cluster = without_n2(DB, nodes=4)
+    down(cluster)
+    cluster.state.rules = 2
+    cluster.scale((DB,), 2, 3)
+    assert cluster.places() == ["n1", "n3", "n3"]
+
+
+@pytest.mark.parametrize("is_adopted", [False, True])
+def test_a_rollback_does_not_start_a_waiting_replica_beside_its_sharer(*, is_adopted: bool) -> None:
+    """The scheduler sees the lower number of replicas before the waiting tasks are stopped."""
+    cluster = (adopted if is_adopted else without_n2)(DB, BACKUP, nodes=3)
+    added, started = 3 if is_adopted else 2, set[int]()
+    cluster.behaviour = lambda task: started.add(task.replica.number)
+    cluster.scale((DB, BACKUP), added)
+    cluster.run(1_200, 30_000)
+    assert (cluster.where(f"db/{added}"), started) == ([], {*range(1, added)})
