@@ -6,7 +6,7 @@ from functools import cache, cached_property, partial
 from typing import NamedTuple
 
 from controlplane.scheduler.placement_request import PlacementRequest
-from controlplane.state import colocation, last_uses, taken_copies
+from controlplane.state import colocation, last_uses, removed_nodes, taken_copies
 from controlplane.state.last_tasks import has_completed_work
 from controlplane.state.records import Use
 from controlplane.state.tables import Node, State
@@ -98,7 +98,8 @@ class SiblingVolumes:
         if member.demand.per_node_max or member.demand.ports:
             return not self._takes_turns(member.service)
         lost = self._lost.get(volume, {}).values()
-        unmarked = {key.number for key in keys if not taken_copies.node_of(self._state, key)}
+        state, away = self._state, self._away
+        unmarked = {key.number for key in keys if not taken_copies.is_marked(state, key, away)}
         if unmarked.difference(*lost):
             return False
         return {*users.values(), *map(len, lost)} == {1}
@@ -130,6 +131,10 @@ class SiblingVolumes:
             for volume in node.facts.volumes:
                 found.setdefault(volume, []).append(node)
         return found
+
+    @cached_property
+    def _away(self) -> Mapping[str, NodeName]:
+        return removed_nodes.volumes_away(self._state)
 
     @cached_property
     def _lost(self) -> dict[Volume, dict[NodeName, set[int]]]:

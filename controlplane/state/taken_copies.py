@@ -5,7 +5,7 @@ returned to its node, both would write there. Only the first start tells this fr
 have always shared the copy, so the former owner gets a mark in `Node.used`, until it runs again.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from dataclasses import replace
 from typing import Final
 
@@ -23,6 +23,11 @@ _TAKEN: Final = " taken"
 def node_of(state: State, key: ReplicaKey) -> NodeName | None:
     """The node where another replica has taken the copy of this one."""
     return last_uses.node_with(state, _mark(key)) if state.used_on else None
+
+
+def is_marked(state: State, key: ReplicaKey, away: Container[str]) -> bool:
+    """Whether it has a mark, also in the records *away* of the nodes that were removed since."""
+    return _mark(key) in state.used_on or _mark(key) in away
 
 
 def note(state: State, task: Task) -> None:

@@ -103,6 +103,14 @@ def test_it_says_why_and_a_higher_limit_lets_it_share_for_good() -> None:
     assert cluster.places() == ["n1", "n3", "n1"]
 
 
+def test_it_goes_on_waiting_if_that_node_is_lost_too() -> None:
+    cluster = adopted(DB, nodes=3)
+    cluster.scale((DB,), 3)
+    cluster.lose("n3")
+    cluster.run(10, 2_000)
+    assert cluster.places() == ["n1", "-", "-"]
+
+
 def test_it_can_take_a_copy_in_its_turn() -> None:
     cluster = Cluster(nodes=4)
     cluster.scale((DB,), 3)
