@@ -185,7 +185,8 @@ def _units(
 def _why_it_is_surplus(state: State, task: Task) -> str:
     """Why a task with a volume is left until it is stopped, in the pass after a rollback. Its ties
     follow the lower number of replicas already, and would lead it to the copy of another one."""
-    is_surplus = task.replica.number > state.services[task.replica.owner].spec.replicas
+    service = state.services[task.replica.owner].spec
+    is_surplus = not service.is_global and task.replica.number > service.replicas
     return "it is scaled away" if is_surplus and state.spec_of(task).local_volumes else ""
 
 

@@ -44,9 +44,9 @@ def note(state: State, task: Task) -> None:
         return
     for data in last_uses.named(key, state.spec_of(task)):
         others = () if data.key in state.used_on else _users(state.nodes[node], key, data)
-        if len(others) == 1 and (was_marked or _was_alone_on_lost_node(state, key, data)):
-            marks = [Use(key=_mark(one)) for one in _former_owners(state, key, data, others[0])]
-            last_uses.record(state, node, marks)
+        owners = _former_owners(state, key, data, others[0]) if len(others) == 1 else ()
+        if owners and (was_marked or _was_alone_on_lost_node(state, key, data)):  # the slow test
+            last_uses.record(state, node, [Use(key=_mark(one)) for one in owners])
 
 
 def numbers(used: Iterable[Use], data: Data) -> tuple[int, ...]:

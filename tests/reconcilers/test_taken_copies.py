@@ -5,14 +5,19 @@ from dataclasses import replace
 import pytest
 
 from controlplane.scheduler import schedule
-from controlplane.state.commands import DeleteApp, RegisterNode
+from controlplane.state.commands import DeleteApp, RegisterNode, ReportTasks, Steering, SteerRollout
+from controlplane.state.records import Use
+from controlplane.state.rows import RemovedNode
 from controlplane.state.tables import Task
 from orb.ids import NodeName
+from orb.lifecycle import TaskState
 from orb.spec import Mode, Mount, MountKind, ServiceSpec
 from orb.work import Report
-from tests.factories import a_service_spec, a_volume
+from tests.factories import a_service_spec, a_volume, some_facts
 from tests.reconcilers.settling import failed
+from tests.reconcilers.test_cost_of_renames import calls
 from tests.reconcilers.test_down_in_pause import SHOP
+from tests.reconcilers.test_joiners import breaks, newest
 from tests.reconcilers.test_sibling_volumes import (
     BACKUP,
     DB,
@@ -195,3 +200,33 @@ def test_a_rollback_does_not_start_a_waiting_replica_beside_its_sharer(*, is_ado
     cluster.scale((DB, BACKUP), added)
     cluster.run(1_200, 30_000)
     assert (cluster.where(f"db/{added}"), started) == ([], {*range(1, added)})
+
+
+def test_an_old_task_of_a_global_service_does_not_count_as_scaled_away() -> None:
+    db, joined, alone = (
+        replace(one, name=name, mode=Mode.GLOBAL, replicas=1)
+        for name, one in (("db", WITH_SIDECAR[0]), ("side", WITH_SIDECAR[1]), ("side", DB))
+    )
+    cluster = Cluster(nodes=3)
+    cluster.scale((db, joined), 1)
+    cluster.apply_app(db, alone)
+    cluster.run(1, 1_000)
+    cluster.do(SteerRollout(app=SHOP, wish=Steering.PAUSE))
+    cluster.behaviour = breaks(newest(cluster, "side/3").id)
+    cluster.run(60, 10_000)
+    assert cluster.living()[-1] == "side/3@n3 r1 RUNNING"
+
+
+def test_removed_nodes_cost_nothing_when_a_replica_starts_beside_a_running_one() -> None:
+    def cost(removed: int) -> int:
+        cluster = Cluster(nodes=1)
+        cluster.scale((DB,), 1)
+        for name in (NodeName(f"x{number}") for number in range(removed)):
+            used = (Use(key=f"default.{name}.data/1"),)
+            cluster.state.removed_nodes[name] = RemovedNode(facts=some_facts(name), used=used)
+        cluster.deaf.append("n1")
+        cluster.scale((DB,), 2)
+        runs = Report(task=newest(cluster, "db/2").id, state=TaskState.RUNNING, ready=True)
+        return calls(lambda: cluster.do(ReportTasks(node=NodeName("n1"), reports=(runs,))))
+
+    assert cost(200) < 2 * cost(1)
