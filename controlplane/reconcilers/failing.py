@@ -220,9 +220,17 @@ def is_watched(state: State, release: Release, service: Service) -> bool:
     """Whether new tasks are monitored before the release is done: only if an earlier good release
     exists, and this one does not return to it."""
     good = last_done(state, release.app, release.number)
-    if good is None or service.since <= good.at:
+    if good is None or not _is_newer(state, service, good):
         return False
     return not (release.restores and has_been_good(state, service.key, service.spec))
+
+
+def _is_newer(state: State, service: Service, good: Release) -> bool:
+    """Whether the service got its revision after the *good* release. Times alone do not tell: after
+    the leader's clock was set back, they are equal or in the wrong order."""
+    made = state.releases[good.app].get(service.revision)
+    is_made_later = made is not None and made.number > good.number and service.since >= made.at
+    return is_made_later or service.since > good.at
 
 
 def _was_its_own_fault(survey: Survey, service: Service, task: Task) -> bool:

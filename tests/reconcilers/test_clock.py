@@ -10,6 +10,7 @@ from controlplane.state.own_commands import CorrectTimes
 from controlplane.state.tables import State, Task
 from controlplane.state.view import View
 from orb.ids import AppKey, Millis, NodeName, ServiceKey
+from orb.lifecycle import ReleaseStatus
 from orb.work import Report
 from tests.factories import NOW, a_service_spec
 from tests.reconcilers.settling import Toy, failed
@@ -89,6 +90,28 @@ def test_a_clock_that_is_behind_brings_back_no_version_of_a_removed_service() ->
         toy.run(0.5)
         revisions |= {task.revision for task in toy.state.tasks.values() if task.id > newest}
     assert revisions == {3}
+
+
+@pytest.mark.parametrize("is_applied_first", [True, False])
+def test_a_release_is_monitored_although_the_clock_is_set_back(*, is_applied_first: bool) -> None:
+    """The good release was made less than an hour before, so its time is corrected too."""
+
+    def behaviour(task: Task) -> Report | None:
+        has_served = task.served_since is not None and toy.now - task.served_since >= 3_000
+        return failed(task) if task.revision == 2 and has_served else None
+
+    toy = Toy(behaviour=behaviour)
+    toy.apply_app(a_service_spec("web", replicas=1, image="v1"))
+    toy.run(20)
+    if is_applied_first:
+        toy.apply_app(a_service_spec("web", replicas=1, image="v2"))
+    toy.now = toy.leading_since = Millis(toy.now - 3_600_000)
+    toy.apply_app(a_service_spec("web", replicas=1, image="v2"))
+    if is_applied_first:
+        toy.do(CorrectTimes(to=toy.now))
+    toy.run(60)
+    statuses = [one.status for one in toy.state.releases[AppKey("default", "shop")].values()]
+    assert statuses == [ReleaseStatus.DONE, ReleaseStatus.FAILED, ReleaseStatus.DONE]
 
 
 def test_a_service_that_returns_before_it_was_stopped_keeps_its_version_that_was_ready() -> None:
