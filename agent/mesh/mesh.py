@@ -280,7 +280,10 @@ class Mesh:
         self._reach.ask(plan.address, (peer.address for peer in plan.peers), mtu_of(plan))
         card = await have_card(plan, self._port, self._commands)
         if card and plan.way is Way.WIREGUARD:
-            known = (await self.key(), self._folder, self._clock.now() // 1000, self._commands)
+            now = self._clock.now() // 1000
+            silent = {one.key for one in plan.peers if self._reach.answers(one.address) is False}
+            await wireguard.remove_locked_out(card, silent, now, self._commands)
+            known = (await self.key(), self._folder, now, self._commands)
             await self._port.use(lambda: wireguard.configure(card, plan, *known))
         if card and plan.way is Way.VXLAN:
             await have_neighbours(filter(plan.has_way_to, plan.peers), card, self._commands)

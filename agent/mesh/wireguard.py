@@ -2,7 +2,7 @@
 
 import contextlib
 import os
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv6Address
 from pathlib import Path
@@ -17,6 +17,8 @@ PROGRAM: Final = "wireguard-go"
 KEY_FILE: Final = "key"
 KEEPALIVE_SECONDS: Final = 25
 """Keeps NAT mappings open and shows which peers answer."""
+AHEAD_SECONDS_MAX: Final = 10
+"""A handshake that is further in the future shows that the clock was set back."""
 PEERS_PER_CALL: Final = 200
 """The kernel limits the length of a command."""
 DENIED: Final = "fopen: Permission denied"
@@ -101,7 +103,25 @@ async def configure(
         with taking(plan.port):
             await _set_own(card, folder, plan.port, commands)
     wanted = [peer for peer in plan.peers if peer.key and peer.key != own]
-    changes = [*_gone(device, wanted), *_changed(device, wanted, now)]
+    await _set_peers(card, [*_gone(device, wanted), *_changed(device, wanted, now)], commands)
+
+
+async def remove_locked_out(
+    card: str, silent: Collection[str], now: int, commands: Commands
+) -> None:
+    """Remove those of the *silent* peers whose last handshake was before the clock was set back;
+    `configure` adds them anew. WireGuard refuses a handshake with an earlier time than the peer's
+    last one, so two machines whose clocks were set back would stay apart until these have caught
+    up. Raises MeshFailure."""
+    if silent:
+        peers = read(await commands.run("wg", "show", card, "dump")).peers
+        ahead = [key for key, one in peers.items() if one.handshake_at > now + AHEAD_SECONDS_MAX]
+        await _set_peers(
+            card, [("peer", key, "remove") for key in ahead if key in silent], commands
+        )
+
+
+async def _set_peers(card: str, changes: Sequence[tuple[str, ...]], commands: Commands) -> None:
     for first in range(0, len(changes), PEERS_PER_CALL):
         words = [word for change in changes[first : first + PEERS_PER_CALL] for word in change]
         await commands.run("wg", "set", card, *words)

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from agent.mesh.commands import MeshFailure
-from agent.mesh.wireguard import KEEPALIVE_SECONDS, KEY_FILE, configure
+from agent.mesh.wireguard import KEEPALIVE_SECONDS, KEY_FILE, configure, remove_locked_out
 from tests.agent.mesh.builders import a_peer, a_plan
 
 OWN, SECOND, THIRD, OLD = (letter * 42 + "A=" for letter in "ABCD")
@@ -64,6 +64,21 @@ async def test_a_peer_that_answers_from_another_address_keeps_it() -> None:
 
     assert await configured(answering) == []
     assert await configured(silent) == [("peer", SECOND, "endpoint", "192.0.2.2:51820")]
+
+
+@pytest.mark.parametrize(
+    ("handshake", "told"),
+    [(NOW + 7_200, [("peer", THIRD, "remove")]), (NOW + 1, []), (NOW - 500, []), (0, [])],
+)
+async def test_only_a_silent_peer_from_before_the_clock_was_set_back_is_removed(
+    handshake: int, told: list[tuple[str, ...]]
+) -> None:
+    """If its clock was set back too, WireGuard takes its handshakes for replays."""
+    wg = Wg(shown(SECOND, 2, handshake=NOW + 7_200), shown(THIRD, 3, handshake=handshake))
+
+    await remove_locked_out("card", {THIRD}, NOW, wg)
+
+    assert wg.told == told
 
 
 class ConfinedWg(Wg):
