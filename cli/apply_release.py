@@ -242,6 +242,9 @@ def _merged_request(
     from orb.wire import to_message, to_record
 
     app = request.spec.name
+    if seen.release and not now.release and now.spec is not None and not now.spec.services:
+        remedy = "plan and apply again if it should run"
+        raise Conflict(f"nothing was applied: {app} has been deleted", remedy=remedy) from None
     if seen.spec is None or now.spec is None or not now.release:
         with _explain_outdated(app):
             raise error

@@ -202,6 +202,22 @@ def test_a_plan_that_came_too_late_is_refused_with_what_to_do(
     assert "orbctl rollout history my-app" in result.stderr
 
 
+def test_a_plan_for_a_deleted_app_says_so(orbctl: Orbctl, cluster: FakeCluster) -> None:
+    cluster.plan, cluster.description = PLAN, a_description("app:v1")
+    assert orbctl("plan", "-o", "my.plan").exit_code == 0
+    gone = Refusal(error="NotFound", details="there is no app my-app", method="Describe")
+    late = Refusal(error="Conflict", details="my-app is at release 0, not 1", method="Apply")
+    cluster.refusals += [gone, late, gone]
+    result = orbctl("apply", "my.plan", "-d")
+    assert (result.exit_code, result.stderr) == (
+        1,
+        (
+            "error: nothing was applied: my-app has been deleted\n"
+            "  → plan and apply again if it should run\n"
+        ),
+    )
+
+
 @pytest.mark.parametrize("verb", ["apply", "plan"])
 def test_a_plan_for_an_app_that_was_created_again_keeps_its_new_services(
     orbctl: Orbctl, cluster: FakeCluster, verb: str
