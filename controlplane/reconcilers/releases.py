@@ -159,6 +159,8 @@ def _relapses(survey: Survey, release: Release) -> Iterator[RollBack]:
     first = introduced_by(survey.state, release) if dying else release
     if survey.now - first.status_since > RELAPSE_MS or first.restores:
         return
+    if first.status_since == first.at:  # both were corrected by `clock`: it may be of any age
+        return
     for service in dying:
         fault = relapse(survey, first, service)
         if fault is not None:

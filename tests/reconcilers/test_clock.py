@@ -114,6 +114,26 @@ def test_a_release_is_monitored_although_the_clock_is_set_back(*, is_applied_fir
     assert statuses == [ReleaseStatus.DONE, ReleaseStatus.FAILED, ReleaseStatus.DONE]
 
 
+@pytest.mark.parametrize("between_s", [60, 86_400])
+def test_an_old_release_is_not_rolled_back_because_the_clock_is_set_back(between_s: int) -> None:
+    """Its corrected time says that it was done just now, so crashes would count as a relapse."""
+
+    def crashes(task: Task) -> Report | None:
+        has_served = task.served_since is not None and toy.now - task.served_since >= 60_000
+        return failed(task) if task.revision == 2 and has_served else None
+
+    toy = Toy()
+    for image, seconds in (("v1", between_s), ("v2", 3_000)):
+        toy.apply_app(a_service_spec("web", replicas=1, image=image))
+        toy.run(60, 2_000)
+        toy.run(seconds, seconds * 1_000)
+    toy.now = toy.leading_since = Millis(toy.now - 7_200_000)
+    toy.run(10)
+    toy.behaviour = crashes
+    toy.run(300, 4_000)
+    assert toy.release() == (2, ReleaseStatus.DONE, "")
+
+
 def test_a_service_that_returns_before_it_was_stopped_keeps_its_version_that_was_ready() -> None:
     toy = Toy(behaviour=lambda task: failed(task) if task.replica.service == "web" else None)
     web = a_service_spec("web", replicas=1)
