@@ -24,6 +24,7 @@ SIGNAL_NAMES: Final = {
 EXIT_KILLED: Final = EXIT_SIGNAL_BASE + 9
 ENDED_IN_START: Final = "the container ended before its `post_start` was seen to succeed"
 """Why a task fails whose start was broken off: its commands cannot run any more."""
+_OUT_OF_MEMORY: Final = "killed: it used more memory than its limit"
 
 
 class Container(Protocol):
@@ -156,7 +157,8 @@ def ending(wanted: Desired | None, seen: Container | None, condemned: str) -> tu
     Exit code 0 is STOPPED: only the control plane knows whether the task was meant to end.
     """
     if wanted is not Desired.RUN:
-        return TaskState.STOPPED, ""
+        # A program that saves its data as it stops needs more memory then, and may have lost it.
+        return TaskState.STOPPED, _OUT_OF_MEMORY if seen and _has_run_out(seen) else ""
     if condemned:
         return TaskState.FAILED, condemned
     if seen is None:
@@ -166,12 +168,16 @@ def ending(wanted: Desired | None, seen: Container | None, condemned: str) -> tu
     return TaskState.FAILED, _why(seen)
 
 
+def _has_run_out(seen: Container) -> bool:
+    return seen.oom_killed and seen.exit_code == EXIT_KILLED
+
+
 def _why(seen: Container) -> str:
     code = seen.exit_code
     if code is None:
         return seen.error or "it ended, and its exit code is not known"
-    if seen.oom_killed and code == EXIT_KILLED:
-        return "killed: it used more memory than its limit"
+    if _has_run_out(seen):
+        return _OUT_OF_MEMORY
     signal = SIGNAL_NAMES.get(code - EXIT_SIGNAL_BASE)
     text = f"exited with {code} ({signal})" if signal else f"exited with {code}"
     if seen.stopped:  # also assumed of a program that has failed while the engine did not run

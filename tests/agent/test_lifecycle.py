@@ -95,3 +95,7 @@ def test_an_end_says_why() -> None:
     assert ending(run, None, "") == (failed, "its container was removed from outside")
     assert ending(run, ended(exit_code=143), "unhealthy: no") == (failed, "unhealthy: no")
     assert ending(Desired.STOP, ended(exit_code=137), "") == (TaskState.STOPPED, "")
+    assert ending(Desired.STOP, ended(exit_code=137, oom_killed=True), "") == (
+        TaskState.STOPPED,
+        "killed: it used more memory than its limit",
+    )
