@@ -70,6 +70,7 @@ FOLDERS: Final = (
     "mesh",
     "processes",
     "proxy",
+    "sent-signals",
     "tasks",
 )
 """Those in the data folder."""

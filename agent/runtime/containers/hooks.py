@@ -19,6 +19,7 @@ from agent.runtime.containers.body import LABEL_PRE_STOP
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.images import Images
 from agent.runtime.containers.observed import was_paused
+from agent.runtime.containers.sent_signals import SentSignal
 from agent.runtime.containers.streams import Command, reach_containerd
 from orb.clock import SystemClock
 from orb.concurrency import run_until_first_ends
@@ -191,18 +192,30 @@ async def _run(engine: Engine, container: str, hook: Hook) -> tuple[int, str]:
             await running.close()
 
 
-async def stop(engine: Engine, found: Mapping[str, Any], signal: str, grace_ms: Millis) -> None:
+async def stop(
+    engine: Engine,
+    found: Mapping[str, Any],
+    signal: str,
+    grace_ms: Millis,
+    sent: SentSignal | None = None,
+) -> None:
     """Run the commands before the stop of a listed container, send the signal, wait up to the grace
-    period, then kill it."""
+    period, then kill it. A program that was *sent* the signal before only gets the period anew."""
     api = await engine.connect()
     loop = asyncio.get_running_loop()
-    await before_stop(engine, found["Id"], found["Labels"], grace_ms / 1_000)
+    is_told = sent is not None and await _has_got(engine, found["Id"], sent)
+    if not is_told:
+        await before_stop(engine, found["Id"], found["Labels"], grace_ms / 1_000)
     deadline = loop.time() + grace_ms / 1_000
-    await send(engine, found["Id"], signal)
+    if not is_told:
+        await send(engine, found["Id"], signal)
     while loop.time() < deadline:
         try:
-            if not await _runs(engine, found["Id"]):
+            state = await _state(engine, found["Id"])
+            if not state.get("Running"):
                 return
+            if sent is not None:
+                sent.note(str(state.get("StartedAt", "")))
         except RuntimeFailure as failure:
             if not failure.temporary:  # else go on: a new stop would send a second signal
                 raise
@@ -210,6 +223,18 @@ async def stop(engine: Engine, found: Mapping[str, Any], signal: str, grace_ms: 
     await send(engine, found["Id"], KILL)
     with contextlib.suppress(docker.errors.NotFound):
         await engine.end(api.wait, found["Id"])
+
+
+async def _has_got(engine: Engine, identity: str, sent: SentSignal) -> bool:
+    """Whether the present program of a container has got its stop signal. Raises
+    RuntimeFailure(temporary=True)."""
+    start = sent.start()
+    try:
+        return bool(start) and (await _state(engine, identity)).get("StartedAt") == start
+    except RuntimeFailure as failure:
+        if failure.temporary:
+            raise
+        return False  # a damaged container must be stopped too
 
 
 async def own_signal(engine: Engine, images: Images, found: Mapping[str, Any]) -> str:

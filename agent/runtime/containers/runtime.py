@@ -110,7 +110,7 @@ class DockerRuntime:
         self._turns = VolumeTurns(owner)
         self._reach, self._writers = HiddenReach(), OtherWriters(self._engine, owner, self._images)
         self._postgres, self._conflicts = PostgresFolders(self._engine), PostgresConflicts()
-        self._containers = TaskContainers(self._engine, owner, self._images)
+        self._containers = TaskContainers(self._engine, owner, self._images, book)
         self._removals = Removals(self._engine, self._containers)
         self.callers = Callers(self._engine, owner, self._images, has.blocks.zones, resolving)
         self._inspections, self._former = Inspections(), FormerNetworks(resolving, places)

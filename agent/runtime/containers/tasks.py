@@ -9,6 +9,7 @@ must not run.
 import asyncio
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
+from pathlib import Path
 from typing import Any, Final
 
 import docker.errors
@@ -29,6 +30,7 @@ from agent.runtime.containers.hooks import DEFAULT_SIGNAL, KILL, own_signal, sen
 from agent.runtime.containers.images import Images
 from agent.runtime.containers.left_containers import has_late_start
 from agent.runtime.containers.observed import addresses_of
+from agent.runtime.containers.sent_signals import SentSignal
 from agent.runtime.names import Caller, MachineDns, Resolver, Resolving, no_resolver, search_domains
 from agent.runtime.zones import Zones
 from orb.container import Networking
@@ -59,10 +61,10 @@ again."""
 class TaskContainers:
     """The containers of one node's tasks, one for each task."""
 
-    def __init__(self, engine: Engine, owner: Owner, images: Images) -> None:
-        self._engine = engine
-        self._owner = owner
-        self._images = images
+    def __init__(
+        self, engine: Engine, owner: Owner, images: Images, book: Path | None = None
+    ) -> None:
+        self._engine, self._owner, self._images, self._book = engine, owner, images, book
         self._ids: dict[TaskId, str] = {}
         self._told_to_end: dict[str, float] = {}
         """Second copies, and when they were told to end."""
@@ -76,6 +78,7 @@ class TaskContainers:
     def forget(self, task: TaskId) -> None:
         """Forget the removed container of a task."""
         self._ids.pop(task, None)
+        SentSignal(self._book, task).forget()
 
     async def find(self, task: TaskId) -> Mapping[str, Any] | None:
         """The container of a task, as the engine lists it. Raises RuntimeFailure."""
@@ -141,7 +144,7 @@ class TaskContainers:
         stopped.result()
 
     async def close(self) -> None:
-        """Give up the stops that are under way; the next agent begins them anew."""
+        """Give up the stops that are under way; the next agent goes on with them."""
         for stopping in self._stops.values():
             stopping.cancel()
         await asyncio.gather(*self._stops.values(), return_exceptions=True)
@@ -152,7 +155,7 @@ class TaskContainers:
             return
         if found["State"] != "created" or await has_late_start(self._engine, found):
             signal = signal or await own_signal(self._engine, self._images, found)
-            await stop(self._engine, found, signal, grace_ms)
+            await stop(self._engine, found, signal, grace_ms, SentSignal(self._book, task))
 
     def _end_stop(self, task: TaskId) -> None:
         if not (stopping := self._stops.pop(task)).cancelled():
