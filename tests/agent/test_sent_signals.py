@@ -1,6 +1,7 @@
 """A stop that a restart of the agent has broken off."""
 
 import asyncio
+import os
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -47,13 +48,15 @@ class Slow(Listing):
     change = read
 
 
-def stop_by_two_agents(engine: Slow, data: Path, between: Callable[[], object]) -> None:
+def stop_by_two_agents(
+    engine: Slow, data: Path, between: Callable[[], object], *, note: bool = True
+) -> None:
     async def both() -> None:
         first, second = (
             TaskContainers(engine, OWNER, Images(engine), data / "volumes.json") for _ in range(2)
         )
         with pytest.raises(TimeoutError):
-            await asyncio.wait_for(first.stop(TASK, "SIGINT", GRACE_MS), 10)
+            await asyncio.wait_for(first.stop(TASK, "SIGINT", GRACE_MS, note=note), 10)
         await first.close()
         between()
         await second.stop(TASK, "SIGINT", GRACE_MS)
@@ -78,6 +81,22 @@ def test_a_program_that_was_started_again_gets_its_own_signal(tmp_path: Path) ->
         engine.started_at = "2026-01-01T00:00:09.1Z"
 
     stop_by_two_agents(engine, tmp_path, start_again)
+
+    assert engine.done == ANEW
+
+
+def test_a_program_that_has_survived_a_failed_start_gets_a_whole_stop(tmp_path: Path) -> None:
+    engine = Slow()
+
+    stop_by_two_agents(engine, tmp_path, lambda: None, note=False)
+
+    assert engine.done == ANEW
+
+
+def test_a_program_that_has_long_outlived_its_signal_gets_a_whole_stop(tmp_path: Path) -> None:
+    engine = Slow()
+
+    stop_by_two_agents(engine, tmp_path, lambda: os.utime(tmp_path / NOTES / "1", (0, 0)))
 
     assert engine.done == ANEW
 

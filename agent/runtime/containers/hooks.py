@@ -203,7 +203,7 @@ async def stop(
     period, then kill it. A program that was *sent* the signal before only gets the period anew."""
     api = await engine.connect()
     loop = asyncio.get_running_loop()
-    is_told = sent is not None and await _has_got(engine, found["Id"], sent)
+    is_told = sent is not None and await _has_got(engine, found["Id"], sent, grace_ms)
     if not is_told:
         await before_stop(engine, found["Id"], found["Labels"], grace_ms / 1_000)
     deadline = loop.time() + grace_ms / 1_000
@@ -225,9 +225,10 @@ async def stop(
         await engine.end(api.wait, found["Id"])
 
 
-async def _has_got(engine: Engine, identity: str, sent: SentSignal) -> bool:
+async def _has_got(engine: Engine, identity: str, sent: SentSignal, grace_ms: Millis) -> bool:
     """Whether the present program of a container has got its stop signal. Raises
     RuntimeFailure(temporary=True)."""
+    sent.expire(grace_ms)
     start = sent.start()
     try:
         return bool(start) and (await _state(engine, identity)).get("StartedAt") == start

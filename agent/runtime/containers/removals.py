@@ -65,7 +65,7 @@ class Removals:
             if failure.temporary:
                 raise
             grace_ms = assignment.spec.container.stop_grace_period_ms
-            await self._containers.stop(assignment.task, "", grace_ms)
+            await self._containers.stop(assignment.task, "", grace_ms, note=False)
             await self.discard(identity, assignment.task)
             if was_left:
                 raise RuntimeFailure(str(failure), temporary=True) from failure

@@ -201,8 +201,8 @@ class DockerRuntime:
             await after_start(self._engine, identity, container.post_start)
         except RuntimeFailure as failure:
             if not failure.temporary:
-                signal = container.declared_stop_signal
-                await self.stop(assignment.task, signal, container.stop_grace_period_ms)
+                signal, grace_ms = container.declared_stop_signal, container.stop_grace_period_ms
+                await self._containers.stop(assignment.task, signal, grace_ms, note=False)
                 with contextlib.suppress(RuntimeFailure, docker.errors.NotFound):
                     failure.ended = await self._inspect(identity, assignment.task)
             raise

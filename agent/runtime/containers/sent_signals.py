@@ -8,7 +8,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from orb.ids import TaskId
+from orb.clock import SystemClock
+from orb.ids import Millis, TaskId
 
 NOTES: Final = "sent-signals"
 """The folder of the notes, in the data folder of the agent."""
@@ -34,6 +35,13 @@ class SentSignal:
             with suppress(OSError):
                 self._file.parent.mkdir(exist_ok=True)
                 self._file.write_text(start, encoding="ascii")
+
+    def expire(self, grace_ms: Millis) -> None:
+        """Delete a note that is older than the grace period. The program has had its time, and may
+        have worked on since, as after a `leave` that was broken off."""
+        with suppress(OSError):
+            if self._file and SystemClock().now() - self._file.stat().st_mtime * 1_000 > grace_ms:
+                self._file.unlink()
 
     def forget(self) -> None:
         """Delete the note."""

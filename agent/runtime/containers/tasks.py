@@ -132,11 +132,12 @@ class TaskContainers:
         if why := await self.copy_with_data(replica):
             raise RuntimeFailure(why, temporary=True)
 
-    async def stop(self, task: TaskId, signal: str, grace_ms: Millis) -> None:
+    async def stop(self, task: TaskId, signal: str, grace_ms: Millis, *, note: bool = True) -> None:
         """Stop the container, or wait for the stop that is under way. That goes on without its
-        caller, so `pre_stop` runs once and the program gets one signal. Raises RuntimeFailure."""
+        caller, so `pre_stop` runs once and the program gets one signal. A failed start leaves no
+        *note* of it: the next agent repeats the start, which may succeed. Raises RuntimeFailure."""
         if task not in self._stops:
-            stopping = self._stop(task, signal, grace_ms)
+            stopping = self._stop(task, signal, grace_ms, self._book if note else None)
             self._stops[task] = asyncio.create_task(stopping)  # noqa: TID251 - `close` waits for it
             self._stops[task].add_done_callback(lambda _: self._end_stop(task))
         stopped = self._stops[task]
@@ -149,13 +150,13 @@ class TaskContainers:
             stopping.cancel()
         await asyncio.gather(*self._stops.values(), return_exceptions=True)
 
-    async def _stop(self, task: TaskId, signal: str, grace_ms: Millis) -> None:
+    async def _stop(self, task: TaskId, signal: str, grace_ms: Millis, book: Path | None) -> None:
         found = await self.find(task)
         if found is None or found["State"] in ENDED:
             return
         if found["State"] != "created" or await has_late_start(self._engine, found):
             signal = signal or await own_signal(self._engine, self._images, found)
-            await stop(self._engine, found, signal, grace_ms, SentSignal(self._book, task))
+            await stop(self._engine, found, signal, grace_ms, SentSignal(book, task))
 
     def _end_stop(self, task: TaskId) -> None:
         if not (stopping := self._stops.pop(task)).cancelled():
