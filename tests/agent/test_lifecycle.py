@@ -99,3 +99,5 @@ def test_an_end_says_why() -> None:
         TaskState.STOPPED,
         "killed: it used more memory than its limit",
     )
+    of_a_child = ended(exit_code=0, oom_killed=True)
+    assert ending(Desired.STOP, of_a_child, "") == (TaskState.STOPPED, "")

@@ -1,8 +1,11 @@
 """Times in the future are corrected once the leader's clock goes evenly."""
 
+from dataclasses import replace
+
 import pytest
 
 from controlplane.reconcilers.clock import AHEAD_MS_MAX, SETTLED_MS, clock
+from controlplane.reconcilers.failing import is_watched
 from controlplane.reconcilers.survey import look
 from controlplane.state.commands import DeleteApp
 from controlplane.state.former_revisions import retained_revision
@@ -132,6 +135,17 @@ def test_an_old_release_is_not_rolled_back_because_the_clock_is_set_back(between
     toy.behaviour = crashes
     toy.run(300, 4_000)
     assert toy.release() == (2, ReleaseStatus.DONE, "")
+
+
+def test_a_revision_from_before_the_release_with_its_number_is_not_monitored() -> None:
+    toy = Toy()
+    for image in ("v1", "v2"):
+        toy.run(20)
+        toy.apply_app(a_service_spec("web", replicas=1, image=image))
+    good, release = toy.state.releases[AppKey("default", "shop")].values()
+    (service,) = toy.state.services.values()
+    services = (service, replace(service, since=good.at))
+    assert [is_watched(toy.state, release, one) for one in services] == [True, False]
 
 
 def test_a_service_that_returns_before_it_was_stopped_keeps_its_version_that_was_ready() -> None:
