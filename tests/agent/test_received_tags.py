@@ -78,3 +78,21 @@ def test_an_image_whose_task_an_older_agent_has_started_is_found(tmp_path: Path,
         assert bench.store.names == {received_name(pin): PIN}
 
     with_bench(tmp_path, story, received(tmp_path, pin))
+
+
+@pytest.mark.parametrize("content", ["", "[]", None], ids=["empty", "a list", "not writable"])
+def test_a_file_that_cannot_be_used_fails_no_start(tmp_path: Path, content: str | None) -> None:
+    store = received(tmp_path, pin := f"sha256:{'e' * 64}")
+    file = tmp_path / "images" / "received.json"
+    if content is None:
+        file.mkdir()
+    else:
+        file.write_text(content)
+
+    async def story(bench: Bench) -> None:
+        await bench.have(pinned(pin, pull_policy="never"))
+        bench.store.names.clear()
+        await bench.have(pinned(pin, pull_policy="never"))
+        assert (bench.said, bench.store.names) == ([], {received_name(pin): PIN})
+
+    with_bench(tmp_path, story, store)

@@ -230,3 +230,15 @@ def test_removed_nodes_cost_nothing_when_a_replica_starts_beside_a_running_one()
         return calls(lambda: cluster.do(ReportTasks(node=NodeName("n1"), reports=(runs,))))
 
     assert cost(200) < 2 * cost(1)
+
+
+def test_one_that_is_added_before_the_other_has_started_stays_with_its_copy() -> None:
+    cluster = without_n2(limited(1), nodes=4)
+    down(cluster)
+    cluster.deaf.append("n3")
+    for replicas in (2, 3):
+        cluster.apply_app(replace(limited(1), replicas=replicas))
+        cluster.run(2)
+    cluster.deaf.clear()
+    cluster.run(40, 2_000)
+    assert cluster.places() == ["n1", "n3", "-"]
