@@ -93,10 +93,11 @@ def test_a_program_that_has_survived_a_failed_start_gets_a_whole_stop(tmp_path: 
     assert engine.done == ANEW
 
 
-def test_a_program_that_has_long_outlived_its_signal_gets_a_whole_stop(tmp_path: Path) -> None:
+@pytest.mark.parametrize("at", [0, 2**33], ids=["long ago", "before the clock was set back"])
+def test_a_program_that_has_outlived_its_signal_gets_a_whole_stop(tmp_path: Path, at: int) -> None:
     engine = Slow()
 
-    stop_by_two_agents(engine, tmp_path, lambda: os.utime(tmp_path / NOTES / "1", (0, 0)))
+    stop_by_two_agents(engine, tmp_path, lambda: os.utime(tmp_path / NOTES / "1", (at, at)))
 
     assert engine.done == ANEW
 

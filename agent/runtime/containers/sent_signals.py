@@ -38,10 +38,12 @@ class SentSignal:
 
     def expire(self, grace_ms: Millis) -> None:
         """Delete a note that is older than the grace period. The program has had its time, and may
-        have worked on since, as after a `leave` that was broken off."""
-        with suppress(OSError):
-            if self._file and SystemClock().now() - self._file.stat().st_mtime * 1_000 > grace_ms:
-                self._file.unlink()
+        have worked on since, as after a `leave` that was broken off. One from the future may be of
+        any age: the clock was set back."""
+        if self._file:
+            with suppress(OSError):
+                if abs(SystemClock().now() - self._file.stat().st_mtime * 1_000) > grace_ms:
+                    self._file.unlink()
 
     def forget(self) -> None:
         """Delete the note."""
