@@ -3,9 +3,9 @@
 import asyncio
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, field
-from typing import Final, Protocol
+from typing import Final
 
+from controlplane.clock_jumps import ClockJumps
 from controlplane.entries import in_entries, packed
 from controlplane.heard_nodes import HeardNodes
 from controlplane.leadership import Leadership
@@ -13,6 +13,7 @@ from controlplane.metrics.advice import Advice
 from controlplane.metrics.latest import Latest, Totals
 from controlplane.metrics.workloads import TURN_MIN, Workloads
 from controlplane.pace import Pace
+from controlplane.placement import EmptyPlacement, Placement, Schedule
 from controlplane.proposer import not_yet
 from controlplane.raft.log import Log, LogStatus, Role
 from controlplane.reconcilers import RECONCILERS, Reconciler, decide_each
@@ -53,37 +54,6 @@ _place_seconds = Histogram("orb.leader.place", "s", "What the scheduler took", S
 _propose_seconds = Histogram("orb.leader.propose", "s", "What agreement took", SECONDS)
 
 
-class Placement(Protocol):
-    """The result of a scheduler."""
-
-    @property
-    def commands(self) -> Sequence[Single]:
-        """The commands that assign tasks to nodes."""
-        ...
-
-    @property
-    def pending(self) -> Mapping[TaskId, str]:
-        """Why each task without a node waits, one line each."""
-        ...
-
-    @property
-    def gains(self) -> Mapping[TaskId, Gain]:
-        """Tasks that would be placed clearly better on another node."""
-        ...
-
-
-Schedule = Callable[[State, Millis], Placement]
-
-
-@dataclass(frozen=True, slots=True)
-class _EmptyPlacement:
-    """The result of a scheduler that failed."""
-
-    commands: Sequence[Single] = ()
-    pending: Mapping[TaskId, str] = field(default_factory=dict)
-    gains: Mapping[TaskId, Gain] = field(default_factory=dict)
-
-
 class Leader:
     """Runs the passes while this server leads, and holds the data that only a leader has."""
 
@@ -117,6 +87,7 @@ class Leader:
         self._workloads = Workloads()
         self._asked = Waiting()
         self._leadership: Leadership | None = None
+        self._jumps = ClockJumps()
         self._status: LogStatus | None = None
         self._paced_term = -1
         self._waiting: set[str] = set()
@@ -143,6 +114,7 @@ class Leader:
             reached=self.reached(),
             leading_since=term.since,
             watching_since=term.watching_since,
+            jumps=self._jumps,
             why_data_waits=why,
             data_waited_at=self._data_waited_at,
             traffic=self._measured(),
@@ -277,7 +249,7 @@ class Leader:
         await self._propose(decided)
         with _timed(self._clock, _place_seconds):
             now = self._clock.now()
-            nothing: Placement = _EmptyPlacement()
+            nothing: Placement = EmptyPlacement()
             placement = self._isolation.run(
                 "scheduler", lambda state: self._schedule(state, now), self._state, now, nothing
             )
@@ -293,6 +265,7 @@ class Leader:
         self._leadership = Leadership(term, now, now)
         if term != self._paced_term:  # else the sessions, and their slow heartbeats, have gone on
             self._paced_term = term
+            self._jumps = ClockJumps().with_jump(min(0, now - self._state.latest), now)
             self.pace.begin(len(self._state.nodes))
         _log.info("this server leads", term=term)
 
@@ -334,6 +307,8 @@ class Leader:
         ran_ms = (now[1] - then[1]) * 1000
         has_stalled = ran_ms > TICK_MS + STALL_MS
         jump_ms = int(now[0] - then[0] - ran_ms)
+        if abs(jump_ms) > STALL_MS:
+            self._jumps = self._jumps.with_jump(jump_ms, now[0])
         if (has_stalled or abs(jump_ms) > STALL_MS) and self._leadership is not None:
             if has_stalled:
                 _log.warning("this server did not run for a while", milliseconds=int(ran_ms))

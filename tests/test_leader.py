@@ -36,11 +36,12 @@ class ManualClock:
 
     def __init__(self) -> None:
         self.seconds = 0.0
+        self.jumped_ms = 0
         self._sleepers: list[tuple[float, int, asyncio.Future[None]]] = []
         self._count = 0
 
     def now(self) -> Millis:
-        return Millis(NOW + round(self.seconds * 1000))
+        return Millis(NOW + self.jumped_ms + round(self.seconds * 1000))
 
     def monotonic(self) -> float:
         return self.seconds

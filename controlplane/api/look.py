@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 
 from controlplane.api.traffic import Proxies
 from controlplane.certificates.renewals import Renewals
+from controlplane.clock_jumps import ClockJumps
 from controlplane.dispatcher.answering_ports import Ports
 from controlplane.dispatcher.cloned_machines import Twins
 from controlplane.dispatcher.mesh import Mesh
@@ -54,6 +55,7 @@ class Look:
     """Which ports of the databases on silent nodes answer; only the leader knows."""
     watching_since: Millis = Millis(0)
     """Since when this leader has watched releases and moves itself."""
+    jumps: ClockJumps = field(default_factory=ClockJumps)
     arrived_at: Millis = Millis(0)
     patience: int = 1
     """This and `arrived_at` are as in the leader's `View`."""
@@ -106,7 +108,7 @@ class Look:
         tasks. It is made again if the state changes while a long list is sent."""
         if self.state.index not in self._surveys:
             self._surveys.clear()
-            view = View(state=self.state, watching_since=self.watching_since)
+            view = View(state=self.state, watching_since=self.watching_since, jumps=self.jumps)
             self._surveys[self.state.index] = survey_of(view, self.now)
         return self._surveys[self.state.index]
 

@@ -131,6 +131,7 @@ class Reading:
             heard=view.heard,
             ports=parts.dispatcher.witnesses.ports.known(),
             watching_since=view.watching_since,
+            jumps=view.jumps,
             arrived_at=view.arrived_at,
             patience=view.patience,
             follows_outage=self._follows_outage and agreement.role is Role.LEADER,

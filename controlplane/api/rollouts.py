@@ -85,6 +85,7 @@ def _survey(look: Look) -> Survey:
         state=look.state,
         why_data_waits=look.why_data_waits,
         watching_since=look.watching_since,
+        jumps=look.jumps,
         arrived_at=look.arrived_at,
         patience=look.patience,
     )

@@ -219,7 +219,7 @@ class Dispatcher:
 
     async def report(self, session: Session, reports: Sequence[Report]) -> None:
         """Process reports of the agent's tasks. Waits while the queue is full."""
-        self.unhealthy.heard(reports, self._clock.now())
+        self.unhealthy.heard(reports, self.unhealthy.read(self._clock))
         node = self.state.nodes.get(session.node)
         blocks = node.blocks if node is not None else ()
         reports = [replace(of_own_blocks(one, blocks), unhealthy=False) for one in reports]
@@ -359,7 +359,7 @@ class Dispatcher:
 
     def _end_unhealthy(self) -> None:
         """Let agents end tasks that fail their health check, unless all replicas fail."""
-        nodes = self.unhealthy.look(self._clock.now())
+        nodes = self.unhealthy.look(self.unhealthy.read(self._clock))
         self.encoder.to_end = self.unhealthy.to_end
         for node in nodes:
             self.sessions.look_again(node)

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable, Iterator
 from controlplane.reconcilers.unhealthy import fail_together, likely_causes, serves, to_end
 from controlplane.state.own_commands import Happened
 from controlplane.state.tables import Service, State
+from orb.clock import JUMP_MS_MIN, Clock
 from orb.ids import Millis, NodeName, ServiceKey, TaskId
 from orb.work import Report
 
@@ -24,6 +25,16 @@ class Unhealthy:
         """Tasks that recovered before they were ended, so their agents must keep them."""
         self._told: dict[ServiceKey, None] = {}
         """Services whose failure of all replicas was reported."""
+        self._clock_offset_ms = 0
+
+    def read(self, clock: Clock) -> Millis:
+        """The time for `heard` and `look`. If it has jumped, so do the times of failures."""
+        now = clock.now()
+        jump_ms = now - round(clock.monotonic() * 1000) - self._clock_offset_ms
+        self._clock_offset_ms += jump_ms
+        if abs(jump_ms) > JUMP_MS_MIN:
+            self._since = {task: Millis(at + jump_ms) for task, at in self._since.items()}
+        return now
 
     def heard(self, reports: Iterable[Report], now: Millis) -> None:
         """Process the health in agents' reports."""

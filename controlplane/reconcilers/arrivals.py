@@ -94,12 +94,12 @@ def _waits_in_vain(survey: Survey, place: Place) -> bool:
         return False
     leaders = colocation.leaders(survey.state, place.replica.key)
     joined = (task for key in leaders for task in survey.state.tasks_in(key) if task.wanted)
-    return all(survey.now - task.since > WAITS_IN_VAIN_MS for task in (*place.wanted, *joined))
+    return all(survey.waited_ms(task.since) > WAITS_IN_VAIN_MS for task in (*place.wanted, *joined))
 
 
 def _has_arrived(survey: Survey, task: Task) -> bool:
     """Whether it has been ready, or runs and will perhaps never be."""
-    is_late = task.state is TaskState.RUNNING and survey.now - task.since > GETS_READY_MS
+    is_late = task.state is TaskState.RUNNING and survey.waited_ms(task.since) > GETS_READY_MS
     return is_late or task.served_since is not None
 
 

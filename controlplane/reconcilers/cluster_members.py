@@ -28,14 +28,14 @@ def awaited_members(survey: Survey, service: Service) -> list[Place]:
     if good is None or good.number == release.number - 1 or not _serves(survey, service):
         return []
     half = 0 if service.spec.rollout is None else service.spec.rollout.deadline_ms // 2
-    began = survey.now - min(half or WAITS_MS_MAX, WAITS_MS_MAX)
-    if service.since <= began:  # a time in the future stays only until `clock` has corrected it
+    most_ms = min(half or WAITS_MS_MAX, WAITS_MS_MAX)
+    if survey.waited_ms(service.since) >= most_ms:  # `clock` soon corrects a time in the future
         return []
     return [
         place
         for member in _later_members(survey, service)
         for place in survey.kept.get(member, ())
-        if _is_down_for_update(place, since=good.number) and _is_expected(place, began)
+        if _is_down_for_update(place, since=good.number) and _is_expected(survey, place, most_ms)
     ]
 
 
@@ -53,10 +53,10 @@ def _is_down_for_update(place: Place, since: int) -> bool:
     return any(max(task.revision, task.successor) > since for task in tasks)
 
 
-def _is_expected(place: Place, began: int) -> bool:
-    """Whether it may return by itself: its start *began* no earlier, and is no retry of a version
-    that has just failed."""
-    if any(task.created_at <= began for task in place.wanted):
+def _is_expected(survey: Survey, place: Place, most_ms: int) -> bool:
+    """Whether it may return by itself: its start has taken less than *most_ms*, and is no retry of
+    a version that has just failed."""
+    if any(survey.waited_ms(task.created_at) >= most_ms for task in place.wanted):
         return False
     last = place.ended[-1] if place.ended else None
     if last is None or not ended_by_itself(last):

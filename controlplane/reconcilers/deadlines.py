@@ -51,7 +51,7 @@ def overdue(
     if not stuck:
         return None
     progress = (_last_progress(survey, service) for service in services)
-    last = without_brake(survey, release, max([last, *progress]))
+    last = survey.view.jumps.shifted(without_brake(survey, release, max([last, *progress])))
     working = [*late, *(one for one in services if _is_awaited_at_work(survey, one))]
     in_time = [service for service in working if survey.now - last <= allowed_ms(service)]
     databases = [one for one in late if _awaits_database(survey, release, one)]
@@ -64,7 +64,7 @@ def overdue(
 def _awaits_database(survey: Survey, release: Release, service: Service) -> bool:
     """Whether it waits for a kept database to stop, or has done so within its deadline."""
     ends = (without_brake(survey, release, at) for at in waited_until(survey, service))
-    return any(survey.now - at <= allowed_ms(service) for at in ends)
+    return any(survey.waited_ms(at) <= allowed_ms(service) for at in ends)
 
 
 def _excused(
@@ -87,13 +87,13 @@ def _keeps_open_until(survey: Survey, service: Service) -> Millis:
 def _recovers(survey: Survey, service: Service, until: Millis) -> bool:
     """Whether it was updated, and a replica has only had trouble since. Others have kept the
     release open *until* then, which must not use up the deadline of this one."""
-    began = survey.now - allowed_ms(service)
+    began, shifted = survey.now - allowed_ms(service), survey.view.jumps.shifted
     if not until or until < began or is_in_steps(service) or not survey.unsettled.get(service.key):
         return False
     new = [task for task in _tasks(survey, service) if task.revision == service.revision]
     return any(task.served_since for task in new) and all(
         task.revision == service.revision
-        and (task.ready or (task.unready_since or task.created_at) >= began)
+        and (task.ready or shifted(task.unready_since or task.created_at) >= began)
         for task in _tasks(survey, service)
         if task.wanted
     )
@@ -182,7 +182,7 @@ def result_awaited_until(survey: Survey, service: Service) -> Millis:
     can_complete = service.spec.restart.condition is not RestartCondition.ANY
     if not can_complete or not _is_awaited_at_work(survey, service):
         return Millis(0)
-    return Millis(_last_progress(survey, service) + allowed_ms(service))
+    return Millis(survey.view.jumps.shifted(_last_progress(survey, service)) + allowed_ms(service))
 
 
 def _runs(survey: Survey, service: Service) -> bool:

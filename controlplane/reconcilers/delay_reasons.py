@@ -114,7 +114,7 @@ def _is_slow(survey: Survey, service: Service, task: Task) -> bool:
         return False
     if task.state is not TaskState.RUNNING or task.served_since is not None:
         return False
-    return survey.now - task.since > max(allowed_ms(service) // 2, starts_within_ms(service))
+    return survey.waited_ms(task.since) > max(allowed_ms(service) // 2, starts_within_ms(service))
 
 
 def _has_got_newest(place: Place) -> bool:
@@ -130,7 +130,7 @@ def may_end(survey: Survey, place: Place) -> bool:
     old = earlier_spec(survey.state, service, max(revisions, default=0))
     if old is None or last is None or not runs_once(old):
         return False
-    return survey.now - last.since <= allowed_ms(service)
+    return survey.waited_ms(last.since) <= allowed_ms(service)
 
 
 def why_it_stays(survey: Survey, place: Place) -> str:

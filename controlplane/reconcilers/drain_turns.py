@@ -268,8 +268,8 @@ def is_overdue(survey: Survey, service: Service, new: Task) -> bool:
     """Whether a task that starts beside an old one has had the time for its image, or for the start
     that its health check allows."""
     if new.state is not TaskState.RUNNING:
-        return survey.now - new.since > STARTS_MS
-    return survey.now - new.since > max(GETS_READY_MS, starts_within_ms(service))
+        return survey.waited_ms(new.since) > STARTS_MS
+    return survey.waited_ms(new.since) > max(GETS_READY_MS, starts_within_ms(service))
 
 
 def holds_nobody_up(survey: Survey, task: Task) -> bool:
@@ -299,4 +299,4 @@ def _serves_or_is_late(survey: Survey, task: Task) -> bool:
     """Whether the next replica may stop: this task is ready, or will perhaps never be."""
     if task.state is not TaskState.RUNNING:
         return False
-    return task.ready or survey.now - task.since > GETS_READY_MS
+    return task.ready or survey.waited_ms(task.since) > GETS_READY_MS

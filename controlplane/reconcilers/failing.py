@@ -143,6 +143,11 @@ def gets_another_try(survey: Survey, place: Place) -> bool:
     return is_left and is_from_before and (has_failed(place, last) or has_quit(survey, place))
 
 
+def has_ended_within(survey: Survey, release: Release, period_ms: int) -> bool:
+    """Whether the release is surely so recent. A clock that is set back makes old ones seem new."""
+    return survey.view.jumps.greatest_age_ms(release.status_since, survey.now) <= period_ms
+
+
 def may_relapse(survey: Survey, service: Service) -> bool:
     """Whether a replica has enough ended tasks for `relapse` to find something."""
     return service.spec.update.failure_action is FailureAction.ROLLBACK and any(

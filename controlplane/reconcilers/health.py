@@ -56,7 +56,7 @@ def health_of(survey: Survey, service: Service) -> tuple[Health, str]:
     if len(failing) > service.spec.update.max_failure_ratio * size(survey, service):
         return Health.FAILING, failing[0][1]
     if len(failing) < len(places) or not (failing or has_converged(survey, service)):
-        waits_too_long = survey.now - service.since > allowed_ms(service)
+        waits_too_long = survey.waited_ms(service.since) > allowed_ms(service)
         if service.opened != service.revision and waits_too_long:
             return Health.FAILING, stuck_at(survey, service, places).why
         return Health.STARTING, ""
@@ -75,7 +75,7 @@ def _watched_until(survey: Survey, service: Service) -> Millis:
     if release is not None and release.automatic and service.release == release.number:
         is_its_task = release.at <= ready <= release.status_since + FAILURES_MS
         stays = RETURN_STAYS_MS if is_its_task else STAYS_MS
-    return Millis(ready + min(settling_ms(service), stays))
+    return Millis(survey.view.jumps.shifted(ready) + min(settling_ms(service), stays))
 
 
 def _why_failing(survey: Survey, place: Place) -> str:
@@ -99,7 +99,7 @@ def _reasons(survey: Survey, place: Place) -> Iterator[str]:
     if (stop := awaited_stop(survey, place)) is not None and _is_overdue(survey, stop[0]):
         yield f"{stop[1]}, which is overdue"
     for task in place.wanted:
-        age = survey.now - task.since
+        age = survey.waited_ms(task.since)
         if task.state is TaskState.NEW:
             if age > FINDS_NODE_MS and not _is_about_to_get_room(survey, place):
                 before = why_displaced(survey.state, place.replica.key)
@@ -110,7 +110,7 @@ def _reasons(survey: Survey, place: Place) -> Iterator[str]:
 
 def _is_overdue(survey: Survey, task: Task) -> bool:
     most = survey.state.spec_of(task).container.stop_ms_max + STOPS_MS
-    return task.state is TaskState.STOPPING and survey.now - task.since > most
+    return task.state is TaskState.STOPPING and survey.waited_ms(task.since) > most
 
 
 def _is_about_to_get_room(survey: Survey, place: Place) -> bool:

@@ -182,7 +182,7 @@ def _unable_to_follow(survey: Survey, place: Place, living: Sequence[Task]) -> S
     become ready. They would keep the containers that they have joined from stopping."""
     if not is_outgoing(survey.state, place.service.key):
         return ()
-    unable = [t for t in living if not t.ready and survey.now - t.since > ARRIVE_MS]
+    unable = [t for t in living if not t.ready and survey.waited_ms(t.since) > ARRIVE_MS]
     if place.last is not None and has_failed(place, place.last):
         unable.append(place.last)
     if not any(task.beside and follows(survey, task) for task in unable):
@@ -262,7 +262,7 @@ def _is_restarting(survey: Survey, replica: Replica) -> bool:
         return False
     if any(not task.wanted and not task.ended for task in tasks):
         return True
-    return survey.now - max(task.since for task in tasks) < ARRIVE_MS
+    return survey.waited_ms(max(task.since for task in tasks)) < ARRIVE_MS
 
 
 def _as_it_is(survey: Survey, place: Place) -> Place:

@@ -10,7 +10,13 @@ from collections.abc import Iterator, Sequence
 from controlplane.reconcilers.awaited_databases import unless_it_loses_one
 from controlplane.reconcilers.deadlines import allowed_ms, is_at_work, overdue
 from controlplane.reconcilers.delay_reasons import why_late
-from controlplane.reconcilers.failing import RELAPSE_MS, Failure, has_failed_with_newest, why_failed
+from controlplane.reconcilers.failing import (
+    RELAPSE_MS,
+    Failure,
+    has_ended_within,
+    has_failed_with_newest,
+    why_failed,
+)
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.commands import RollBack
 from controlplane.state.last_tasks import has_succeeded
@@ -47,7 +53,7 @@ def _failures(
     survey: Survey, release: Release, services: Sequence[Service]
 ) -> Iterator[tuple[Service, Failure]]:
     for service in services:
-        is_recent = survey.now - release.status_since <= allowed_ms(service) + RELAPSE_MS
+        is_recent = has_ended_within(survey, release, allowed_ms(service) + RELAPSE_MS)
         if not is_recent or not _is_down_for_update(survey, service):
             continue
         places = survey.unsettled.get(service.key, ())

@@ -35,7 +35,7 @@ def never_ready(survey: Survey) -> Iterator[Task]:
                 new.add(service.opened)  # the failed one, if the rollback waits for a dependency
             for task in chain.from_iterable(place.wanted for place in due):
                 is_new = task.revision in new and task.served_since is None
-                if is_new and survey.now - task.created_at > allowed_ms(service):
+                if is_new and survey.waited_ms(task.created_at) > allowed_ms(service):
                     yield task
 
 

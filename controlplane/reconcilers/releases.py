@@ -13,6 +13,7 @@ from controlplane.reconcilers.failing import (
     RELAPSE_MS,
     Failure,
     failed_at_first,
+    has_ended_within,
     has_failed_with_newest,
     has_quit,
     is_watched,
@@ -34,9 +35,9 @@ from controlplane.reconcilers.silent_nodes import informed_at
 from controlplane.reconcilers.split_data import why_it_cannot_join
 from controlplane.reconcilers.steps import (
     BAKES_MAX,
-    newest_ready,
     settling_ms,
     wanted_new,
+    watched_since,
     watched_until,
 )
 from controlplane.reconcilers.survey import Survey
@@ -153,13 +154,13 @@ def _relapses(survey: Survey, release: Release) -> Iterator[RollBack]:
 
     Comparing releases is slow, so this is only done for apps with failing tasks.
     """
-    if survey.now - release.status_since > RELAPSE_MS:
+    if not has_ended_within(survey, release, RELAPSE_MS):
         return
     dying = [service for service in _services(survey, release.app) if may_relapse(survey, service)]
     first = introduced_by(survey.state, release) if dying else release
-    if survey.now - first.status_since > RELAPSE_MS or first.restores:
+    if not has_ended_within(survey, first, RELAPSE_MS) or first.restores:
         return
-    if first.status_since == first.at:  # both were corrected by `clock`: it may be of any age
+    if first.status_since == first.at:  # a former leader may have corrected both: any age
         return
     for service in dying:
         fault = relapse(survey, first, service)
@@ -171,7 +172,7 @@ def _relapses(survey: Survey, release: Release) -> Iterator[RollBack]:
 def _fails_at_first(survey: Survey, release: Release) -> Iterator[RollBack]:
     """A first release is done as soon as its tasks are ready. It has failed if a replica starts to
     fail within the time of the monitoring period, and keeps failing."""
-    if survey.now - release.status_since > RELAPSE_MS:
+    if not has_ended_within(survey, release, RELAPSE_MS):
         return
     if last_done(survey.state, release.app, release.number) is None:
         for service in _services(survey, release.app):
@@ -190,7 +191,7 @@ def _has_recovered(survey: Survey, release: Release) -> bool:
     if survey.state.rules < ENDS_STEPS_RULES and any(map(is_in_steps, services)):
         return False  # its steps would stay open, and the older version would return
     has_recovered = all(has_converged(survey, service) for service in services) and all(
-        survey.now >= newest_ready(survey.state, service) + watch_ms(service)
+        survey.now >= watched_since(survey, service) + watch_ms(service)
         and survey.now >= informed_at(survey, watch_ms(service))
         and not _has_old(survey, service)
         for service in services
@@ -369,7 +370,7 @@ def _leaves_a_doubt(survey: Survey, service: Service) -> bool:
     """Whether its measurements seem worse, and a little more time will decide."""
     if judge_reach(survey, service).is_doubtful:
         return True
-    most = newest_ready(survey.state, service) + BAKES_MAX * settling_ms(service)
+    most = watched_since(survey, service) + BAKES_MAX * settling_ms(service)
     if service.spec.rollout is None or survey.now >= most:
         return False
     return judge_view(survey.view, service).is_doubtful

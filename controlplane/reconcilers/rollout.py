@@ -38,7 +38,7 @@ from controlplane.reconcilers.replica_tasks import (
 )
 from controlplane.reconcilers.replicas import exchanges_replicas
 from controlplane.reconcilers.silent_nodes import informed_at
-from controlplane.reconcilers.steps import size, wanted_new
+from controlplane.reconcilers.steps import size, wanted_new, watched_since
 from controlplane.reconcilers.stuck_sidecars import without_held
 from controlplane.reconcilers.surplus_tasks import is_joined, may_replace, overtaken_by_update
 from controlplane.reconcilers.survey import Survey
@@ -370,10 +370,5 @@ def _pause_until(survey: Survey, service: Service) -> Millis:
     delay = service.spec.update.delay_ms
     if not delay:
         return Millis(0)
-    times = [
-        task.ready_since
-        for replica in survey.state.replicas_in(service.key)
-        for task in survey.state.tasks_in(replica.key)
-        if task.wanted and task.revision == service.revision and task.ready_since is not None
-    ]
-    return max(Millis(max(times) + delay), informed_at(survey, delay)) if times else Millis(0)
+    ready = watched_since(survey, service)
+    return max(Millis(ready + delay), informed_at(survey, delay)) if ready else Millis(0)

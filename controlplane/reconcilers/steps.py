@@ -72,7 +72,8 @@ def _why_over(survey: Survey, service: Service) -> str:
     if rollout.approved > rollout.step:
         return "by a person"
     if not size(survey, service):
-        is_awaited = spec.approve or survey.now < rollout.reached_at + spec.bake_ms
+        end = survey.view.jumps.shifted(rollout.reached_at) + spec.bake_ms
+        is_awaited = spec.approve or survey.now < end
         return "" if is_awaited and _may_get_replicas(survey, service) else "it has no replicas"
     is_alone, is_last = not _has_old(survey, service), is_at_last_step(service)
     may_skip = rollout.approved if spec.approve else not is_last
@@ -112,12 +113,12 @@ def _why_observed(survey: Survey, service: Service, spec: RolloutSpec, reached_a
     if (reach.is_doubtful or reach.worse) and _is_watched(survey, service):
         return ""
     verdict = judge_view(survey.view, service)
-    patience = BAKES_MAX * spec.bake_ms
-    if verdict.is_doubtful and survey.now < reached_at + patience:
+    patience, shifted = BAKES_MAX * spec.bake_ms, survey.view.jumps.shifted
+    if verdict.is_doubtful and survey.now < shifted(reached_at) + patience:
         return ""
     release = survey.release_of(service)  # its tasks may have crashed in a pause
     began_at = max(reached_at, release.status_since) if release else reached_at
-    if survey.now < began_at + patience and not _has_been_seen(survey, service):
+    if survey.now < shifted(began_at) + patience and not _has_been_seen(survey, service):
         return ""
     return verdict.basis
 
@@ -129,14 +130,14 @@ def _is_watched(survey: Survey, service: Service) -> bool:
 
 def _has_been_seen(survey: Survey, service: Service) -> bool:
     """Whether the new tasks are ready, and have been for a while."""
-    newest = newest_ready(survey.state, service)
+    newest = watched_since(survey, service)
     return _is_reached(survey, service) and survey.now >= newest + settling_ms(service)
 
 
 def baked_at(survey: Survey, spec: RolloutSpec, reached_at: Millis) -> Millis:
     """When a step has been observed for long enough. A new leader lacks the proxies' measurements,
     so it observes for a full bake time itself, at most once."""
-    end, since = reached_at + spec.bake_ms, survey.view.leading_since
+    end, since = survey.view.jumps.shifted(reached_at) + spec.bake_ms, survey.view.leading_since
     if _has_gate(spec) and since > reached_at:
         end = min(since, end) + spec.bake_ms
     return Millis(max(end, _seen_at(survey, spec, spec.bake_ms)))
@@ -147,7 +148,7 @@ def watched_until(survey: Survey, service: Service) -> Millis:
     already observed, unless a person promoted it early."""
     if service.spec.is_job or is_in_steps(service):
         return Millis(0)
-    ready, watch_ms = newest_ready(survey.state, service), settling_ms(service)
+    ready, watch_ms = watched_since(survey, service), settling_ms(service)
     seen_at = _seen_at(survey, service.spec.rollout, watch_ms) if ready else 0
     return Millis(max(ready + watch_ms, seen_at))
 
@@ -168,6 +169,11 @@ def settling_ms(service: Service) -> int:
     """How long each new task is observed; at most as long as a step."""
     rollout, monitor = service.spec.rollout, service.spec.update.monitor_ms
     return min(monitor, rollout.bake_ms) if rollout is not None and rollout.steps else monitor
+
+
+def watched_since(survey: Survey, service: Service) -> Millis:
+    """The time from which the monitoring of the newest ready task counts; 0 if there is none."""
+    return survey.view.jumps.shifted(newest_ready(survey.state, service))
 
 
 def newest_ready(state: State, service: Service) -> Millis:

@@ -260,7 +260,7 @@ def _has_had_its_time(survey: Survey, task: Task) -> bool:
     if node is not None and node.facts.trouble:
         return False
     runs = task.state is TaskState.RUNNING and _is_settled(survey, task)
-    return runs and survey.now - task.since >= HOPELESS_AFTER_MS
+    return runs and survey.waited_ms(task.since) >= HOPELESS_AFTER_MS
 
 
 def _keeper(survey: Survey, place: Place) -> Task | None:

@@ -36,6 +36,10 @@ class TaskSurvey:
         """The replicated state."""
         return self.view.state
 
+    def waited_ms(self, since: Millis) -> int:
+        """How much time has passed, without what the leader's clock has skipped."""
+        return self.now - self.view.jumps.shifted(since)
+
     def node_of(self, task: Task) -> Node | None:
         """The node of a task; None if it has none or the node was removed."""
         return None if task.node is None else self.state.nodes.get(task.node)

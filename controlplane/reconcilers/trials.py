@@ -47,12 +47,16 @@ def _has_way_back(survey: Survey, service: Service) -> bool:
 
 def _has_served(survey: Survey, service: Service) -> bool:
     """Whether a task of the newest revision has passed the monitoring period, or has completed."""
-    state, began = survey.state, survey.now - watch_ms(service)
+    state, began, shifted = survey.state, survey.now - watch_ms(service), survey.view.jumps.shifted
     tasks = (task for one in state.replicas_in(service.key) for task in state.tasks_in(one.key))
     has_quit = any(ends_unlike_before(state, one) for one in survey.kept.get(service.key, ()))
     return any(
         (has_completed_work(service.spec, task) and not has_quit)
-        or (task.wanted and survey.is_proven(task) and (task.ready_since or 0) <= began)
+        or (
+            task.wanted
+            and survey.is_proven(task)
+            and shifted(task.ready_since or Millis(0)) <= began
+        )
         for task in tasks
         if task.revision == service.revision
     )
@@ -111,12 +115,13 @@ def _of_replica(survey: Survey, release: Release, place: Place, met_at: Millis) 
     has_failed_often = len(failures) >= FAILURES_OF_A_RELEASE_MAX and last.created_at >= back_at
     has_tried = has_failed_often or is_over(place, survey.now)
     first = 0 if len(failures) >= FAILURES_PER_REPLICA_MAX else min(failures, default=survey.now)
-    has_lasted = survey.now - max(first, back_at) >= FAILS_FOR_MS
+    has_lasted = survey.waited_ms(Millis(max(first, back_at))) >= FAILS_FOR_MS
     return why_failed(release, place).why if has_tried and has_lasted else ""
 
 
 def _is_late(survey: Survey, service: Service, task: Task, back_at: Millis) -> bool:
     """Whether the task has made no progress for the deadline, while its node and a leader ran."""
     is_known = survey.now - survey.view.leading_since >= NEW_LEADER_WAITS_MS
-    waits_ms = survey.now - max(task.since, task.unready_since or 0, back_at)
+    last = max(task.since, task.unready_since or Millis(0), back_at)
+    waits_ms = survey.waited_ms(last)
     return is_known and not task.ready and waits_ms > allowed_ms(service)

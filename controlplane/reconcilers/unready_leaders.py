@@ -89,7 +89,7 @@ def _is_starting(survey: Survey, place: Place) -> bool:
         return survey.may_start(service, place.replica) and not is_over(place, survey.now)
     unchecked = (t for t in place.wanted if _declared_check(survey, t) is None)
     running = (task for task in unchecked if task.state is TaskState.RUNNING)
-    has_tried = any(survey.now - t.since >= _patience_ms(survey, service, t) for t in running)
+    has_tried = any(survey.waited_ms(t.since) >= _patience_ms(survey, service, t) for t in running)
     return not has_tried and not any(may_replace(survey, task) for task in place.wanted)
 
 
@@ -263,7 +263,7 @@ def _joins_more_than_mounts(survey: Survey, place: Place, leader: ReplicaKey) ->
 def _has_tried(survey: Survey, place: Place, leader: Task) -> bool:
     """Whether *leader* has run alone for long enough. In steps the old task may keep getting
     requests, and then nothing is taken from it."""
-    service, age = survey.state.services[leader.replica.owner], survey.now - leader.since
+    service, age = survey.state.services[leader.replica.owner], survey.waited_ms(leader.since)
     if not must_stop(survey, place):
         return age >= min(COPY_AFTER_MS, _patience_ms(survey, service, leader))
     found = _place(survey, leader.replica)

@@ -6,6 +6,7 @@ from itertools import zip_longest
 from operator import sub
 
 from controlplane.autoscale.load import Workload
+from controlplane.clock_jumps import ClockJumps
 from controlplane.state.tables import SpecKey, State
 from orb.ids import Millis, NodeName, ServiceKey, TaskId
 from orb.metrics import TaskMetrics
@@ -126,6 +127,8 @@ class View:
     time, so a change of leader costs no node its tasks."""
     watching_since: Millis = Millis(0)
     """The same, but short pauses of this server and small jumps of its clock do not advance it."""
+    jumps: ClockJumps = field(default_factory=ClockJumps)
+    """How the clock has jumped since this server leads."""
     why_data_waits: str = ""
     """Why no task with data that several nodes reach may start after a recovery, if that is so."""
     data_waited_at: Millis = Millis(0)

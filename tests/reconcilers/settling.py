@@ -3,6 +3,7 @@
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
+from controlplane.clock_jumps import ClockJumps
 from controlplane.reconcilers import decide
 from controlplane.state import invariants
 from controlplane.state.apply import apply
@@ -50,6 +51,7 @@ class Toy:
     heard: dict[NodeName, Millis] = field(default_factory=dict)
     reached: Collection[TaskId] = ()
     leading_since: Millis = NOW
+    jumps: ClockJumps = field(default_factory=ClockJumps)
     patience: int = 1
     arrived_at: Millis = Millis(0)
     why_data_waits: str = ""
@@ -90,6 +92,12 @@ class Toy:
             self.now = Millis(self.now + step_ms)
             self.settle()
 
+    def jump(self, seconds: int) -> None:
+        """The leader's clock jumps, and the leader notices it."""
+        self.now = self.leading_since = Millis(self.now + seconds * 1000)
+        self.jumps = self.jumps.with_jump(seconds * 1000, self.now)
+        self.heard.clear()
+
     def settle(self) -> None:
         """Apply what is decided, place and report, until nothing changes at this instant."""
         for _ in range(PASSES_MAX):
@@ -102,6 +110,7 @@ class Toy:
                 reached=self.reached,
                 leading_since=self.leading_since,
                 watching_since=self.leading_since,
+                jumps=self.jumps,
                 why_data_waits=self.why_data_waits,
                 data_waited_at=self.data_waited_at,
                 traffic=self.traffic,

@@ -1,0 +1,97 @@
+"""A jump of the leader's clock does not change how a release ends."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.clock_jumps import SKIPPED_MAX, ClockJumps
+from orb.ids import Millis
+from orb.lifecycle import ReleaseStatus, TaskState
+from orb.spec import UpdateConfig
+from orb.traffic import RolloutSpec
+from orb.work import Report
+from tests.factories import NOW
+from tests.reconcilers.settling import failed
+from tests.reconcilers.test_steps import a_toy, web
+from tests.test_leader import play
+
+HOUR_S = 3_600
+PLAIN = web("app:v2", replicas=2, rollout=None)
+RELEASES = {
+    "monitor": (replace(PLAIN, update=UpdateConfig(monitor_ms=Millis(300_000))), 0),
+    "delay": (replace(PLAIN, update=UpdateConfig(delay_ms=Millis(300_000))), 0),
+    "bake": (replace(PLAIN, rollout=RolloutSpec(steps=(50, 100), bake_ms=Millis(200_000))), 0),
+    "slow start": (PLAIN, 300),
+    "deadline": (PLAIN, 1_000),
+}
+"""Each new version, and the seconds that its tasks need to become ready."""
+
+
+def ending(name, jumps_s):
+    """After how many real seconds the release ends, and how."""
+    (spec, start_s), started, seconds = RELEASES[name], {}, 0
+
+    def starts(task):
+        is_ready = task.revision != 2 or seconds - started.setdefault(task.id, seconds) >= start_s
+        return Report(task=task.id, state=TaskState.RUNNING, ready=is_ready)
+
+    toy = a_toy(web(replicas=2, rollout=None))
+    toy.behaviour = starts
+    toy.apply_app(spec)
+    for seconds in range(0, 2_000, 10):
+        if seconds in jumps_s:
+            toy.jump(jumps_s[seconds])
+        toy.run(10, 10_000)
+        if toy.release()[:2] != (2, ReleaseStatus.ROLLING):
+            break
+    return seconds, toy.release()[0]
+
+
+@pytest.mark.parametrize("name", RELEASES)
+@pytest.mark.parametrize("jumps_s", [{50: HOUR_S}, {50: 60, 100: HOUR_S}], ids=str)
+def test_skipped_time_shortens_no_wait(name, jumps_s):
+    assert ending(name, jumps_s) == ending(name, {})
+
+
+def test_a_jump_that_is_corrected_costs_only_the_time_in_between():
+    seconds, release = ending("monitor", {})
+    assert ending("monitor", {50: HOUR_S, 100: -HOUR_S}) == (seconds + 50, release)
+
+
+@pytest.mark.parametrize(
+    ("age_s", "back_s", "release"), [(HOUR_S, HOUR_S + 20, 2), (HOUR_S, HOUR_S - 20, 2), (20, 5, 3)]
+)
+def test_only_a_recent_release_relapses_after_the_clock_was_set_back(age_s, back_s, release):
+    """The clock lands before the end of the release, or shortly after it."""
+
+    def crashes(task):
+        has_served = task.served_since is not None and toy.now - task.served_since >= 60_000
+        return failed(task) if task.revision == 2 and has_served else None
+
+    toy = a_toy(web(replicas=1, rollout=None))
+    toy.apply_app(replace(PLAIN, replicas=1))
+    toy.run(36, 2_000)
+    toy.run(age_s, age_s * 1_000)
+    toy.jump(-back_s)
+    toy.run(10, 2_000)
+    toy.behaviour = crashes
+    toy.run(300, 4_000)
+    assert toy.release() == (release, ReleaseStatus.DONE, "")
+
+
+def test_many_small_jumps_do_not_displace_a_large_one():
+    jumps = ClockJumps().with_jump(1_000_000, Millis(2_000_000))
+    for number in range(1, 100):
+        jumps = jumps.with_jump(2_000, Millis(2_000_000 + number * 10_000))
+    assert jumps.shifted(Millis(1)) == 1 + 1_000_000 + (SKIPPED_MAX - 1) * 2_000
+
+
+def test_the_leader_tells_a_jump_from_a_pause():
+    async def scene(stage):
+        stage.clock.freeze(60)
+        await stage.clock.advance(1)
+        stage.clock.jumped_ms = 500_000
+        await stage.clock.advance(1)
+        assert stage.leader.view.jumps.shifted(NOW) == pytest.approx(NOW + 500_000, abs=1)
+
+    play(scene)
