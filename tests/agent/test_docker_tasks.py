@@ -148,6 +148,26 @@ def test_a_copy_that_ignores_its_signal_is_killed() -> None:
     run(main())
 
 
+def test_a_copy_gets_the_signal_of_its_task_once_and_its_grace_period() -> None:
+    class Saving(Listing):
+        def inspect(self, _: str) -> Any:
+            return {"Config": {"StopSignal": "SIGQUIT", "StopTimeout": 60}}
+
+        async def change(self, _: Callable[..., Any], *given: Any, **__: Any) -> Any:
+            await asyncio.sleep(0)
+            self.killed.append((f"{asyncio.get_running_loop().time():.0f} s", given[1]))
+
+    async def main() -> None:
+        engine = Saving(listed("copy", 20), listed("task", 10))
+        containers = TaskContainers(engine, OWNER, Images(engine))
+        for _ in range(10):
+            await asyncio.gather(containers.all(), containers.all())
+            await asyncio.sleep(7)
+        assert engine.killed == [("0 s", "SIGQUIT"), ("63 s", "SIGKILL")]
+
+    run(main())
+
+
 class Listed(DockerRuntime):
     """A runtime on an engine that is pretended."""
 

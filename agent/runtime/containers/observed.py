@@ -111,7 +111,7 @@ def running_of(
         sources=tuple(
             str(mount["Source"]) for mount in inspected.get("Mounts") or () if mount.get("Source")
         ),
-        stop_grace_ms=_grace_ms(inspected["Config"]),
+        stop_grace_ms=grace_ms_of(inspected["Config"]),
         replica=replica_of(inspected),
     )
 
@@ -169,7 +169,8 @@ async def network_of(engine: Engine, container: str) -> Path | None:
     return None
 
 
-def _grace_ms(config: Mapping[str, Any]) -> Millis:
+def grace_ms_of(config: Mapping[str, Any]) -> Millis:
+    """The grace period in the configuration of a container."""
     seconds = config.get("StopTimeout")
     return STOP_GRACE_MS if seconds is None else Millis(int(seconds) * 1_000)
 

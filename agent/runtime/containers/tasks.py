@@ -26,26 +26,21 @@ from agent.runtime.containers.body import (
 )
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.frozen_starts import end_frozen_starts
-from agent.runtime.containers.hooks import DEFAULT_SIGNAL, KILL, own_signal, send, stop
+from agent.runtime.containers.hooks import own_signal, stop
 from agent.runtime.containers.images import Images
 from agent.runtime.containers.left_containers import has_late_start
 from agent.runtime.containers.observed import addresses_of
+from agent.runtime.containers.second_copies import SecondCopies
 from agent.runtime.containers.sent_signals import SentSignal
 from agent.runtime.names import Caller, MachineDns, Resolver, Resolving, no_resolver, search_domains
 from agent.runtime.zones import Zones
 from orb.container import Networking
 from orb.ids import AppKey, Millis, ReplicaKey, ServiceKey, TaskId
 from orb.images import is_identity
-from orb.logs import Logger
 from orb.work import Assignment
 
 ENDED: Final = frozenset({"exited", "dead"})
 """The engine's states of a container that ran and has ended."""
-COPY_GRACE_SECONDS: Final = 10.0
-"""The grace period of a second copy of a task; then it is killed."""
-
-log = Logger("docker")
-
 ENGINE_DNS: Final = "127.0.0.11"
 """The engine's DNS in a container. Named in `dns`, it would ask itself for seconds."""
 USUAL_OPTION: Final = "attempts:2"
@@ -66,8 +61,7 @@ class TaskContainers:
     ) -> None:
         self._engine, self._owner, self._images, self._book = engine, owner, images, book
         self._ids: dict[TaskId, str] = {}
-        self._told_to_end: dict[str, float] = {}
-        """Second copies, and when they were told to end."""
+        self._copies = SecondCopies(engine, images)
         self._stops: dict[TaskId, asyncio.Task[None]] = {}
         """The stops that are under way."""
 
@@ -99,7 +93,7 @@ class TaskContainers:
         start a pause has frozen. Raises RuntimeFailure."""
         chosen, copies = await self._sorted(await self._listed())
         await end_frozen_starts({one["Id"] for one in chosen.values() if one["State"] == "paused"})
-        await self._end([copy for copy in copies if copy["State"] not in {*ENDED, "created"}])
+        await self._copies.end([one for one in copies if one["State"] not in {*ENDED, "created"}])
         return chosen
 
     async def objection(self, identity: str, assignment: Assignment) -> str:
@@ -184,21 +178,6 @@ class TaskContainers:
             else:
                 copies.append(container)
         return chosen, copies
-
-    async def _end(self, copies: Sequence[Mapping[str, Any]]) -> None:
-        now = asyncio.get_running_loop().time()
-        before = self._told_to_end
-        self._told_to_end = {copy["Id"]: before.get(copy["Id"], now) for copy in copies}
-        for copy in copies:
-            identity, names = copy["Id"], copy.get("Names")
-            if identity not in before:
-                log.warning("a second container of a task runs: it is stopped", container=names)
-            is_late = now - self._told_to_end[identity] >= COPY_GRACE_SECONDS
-            try:
-                signal = (await self._images.brings(copy["ImageID"])).stop_signal or DEFAULT_SIGNAL
-                await send(self._engine, identity, KILL if is_late else signal)
-            except RuntimeFailure as failure:
-                log.warning("a second container of a task cannot be stopped", why=failure)
 
 
 async def has_labels_of_image(container: Mapping[str, Any], engine: Engine, images: Images) -> bool:
