@@ -38,19 +38,21 @@ from agent.network.setup import Made, leave
 from agent.previous_runtime import previous_runtime, remember
 from agent.reporter import Reporter
 from agent.runtime.base import Runtime, RuntimeFailure
+from agent.runtime.containers.sent_signals import SentSignal
 from agent.runtime.firewall import Firewall
 from agent.runtime.former_volumes import FormerVolumes
 from agent.runtime.mount_table import mount_table
 from agent.runtime.processes.folder import check_not_copied, is_used_by_others
 from agent.runtime.task_files import memory_folder
 from agent.runtime_choice import chance, choose_runtime, cluster_of, owner_of, places_of
-from agent.store import DiskStore
+from agent.store import DiskStore, Store
 from orb import logs, telemetry
 from orb.clock import Clock, SystemClock
 from orb.concurrency import run_until_first_ends
 from orb.errors import Conflict, InvalidInput, NotFound, OrbError
 from orb.file_permissions import LOCK, keep_folder_private
 from orb.ids import NodeName
+from orb.lifecycle import Desired, TaskState
 from orb.logs import Logger
 from orb.open_files import raise_limit
 from orb.systemd import ServiceManager
@@ -206,6 +208,7 @@ async def _serve(config: AgentConfig) -> Collection[str]:
         await _close_former_openings(config)
     missing = missing_address(ip, has_engine=has_engine)
     places = places_of(config, runtime.name)
+    abandon_stops(parts.store, places.volumes)
 
     def remark() -> str:
         of_setup = missing() or kept.trouble or made.trouble(ip) or places.trouble()
@@ -233,6 +236,14 @@ async def _serve(config: AgentConfig) -> Collection[str]:
         return lost
     finally:
         await runtime.close()
+
+
+def abandon_stops(store: Store, book: Path | None) -> None:
+    """Give up the stops that no agent has begun, as those of a `leave` that was broken off. Their
+    programs may work on, and then need a whole stop."""
+    for kept in store.load():
+        if kept.report.state < TaskState.STOPPING and kept.assignment.desired is Desired.RUN:
+            SentSignal(book, kept.assignment.task).abandon()
 
 
 def _parts(

@@ -1,6 +1,7 @@
-"""A stop that a restart of the agent has broken off."""
+"""A stop that was broken off, or that somebody else has begun."""
 
 import asyncio
+import json
 import os
 from collections.abc import Callable
 from pathlib import Path
@@ -8,12 +9,19 @@ from typing import Any
 
 import pytest
 
+from agent.main import abandon_stops
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.body import LABEL_PRE_STOP
+from agent.runtime.containers.earlier_stops import WAITING
+from agent.runtime.containers.events import Events
 from agent.runtime.containers.images import Images
 from agent.runtime.containers.sent_signals import NOTES
 from agent.runtime.containers.tasks import TaskContainers
+from agent.store import DiskStore, Kept
 from orb.ids import Millis, TaskId
+from orb.lifecycle import TaskState
+from orb.work import Report
+from tests.agent.builders import an_assignment
 from tests.agent.test_docker_tasks import LABELS, OWNER, Listing, listed
 from tests.virtual_time import run
 
@@ -29,6 +37,7 @@ class Slow(Listing):
         labels = {**LABELS, LABEL_PRE_STOP: '[{"command": ["flush"]}]'}
         super().__init__({**listed("task", 10), "Labels": labels})
         self.started_at = "2026-01-01T00:00:00.1Z"
+        self.ends_at = 10_000
         self.done: list[tuple[int, str]] = []
 
     async def read(self, call: Callable[..., Any], *given: Any, **words: Any) -> Any:
@@ -42,7 +51,7 @@ class Slow(Listing):
             case "wait":
                 return None
             case "inspect_container":
-                return {"State": {"Running": True, "StartedAt": self.started_at}}
+                return {"State": {"Running": now < self.ends_at, "StartedAt": self.started_at}}
         return await super().read(call, *given, **words)
 
     change = read
@@ -118,3 +127,97 @@ def test_a_stop_needs_no_room_for_its_note(tmp_path: Path) -> None:
     stop_by_two_agents(engine, tmp_path, lambda: None)
 
     assert engine.done == ANEW
+
+
+@pytest.mark.parametrize(
+    ("state", "ends_at", "then"),
+    [
+        (TaskState.RUNNING, 1_000, ["pre_stop", "SIGINT", "SIGKILL"]),
+        (TaskState.RUNNING, 30, []),
+        (TaskState.STOPPING, 1_000, ["SIGKILL"]),
+    ],
+    ids=["works on after a leave", "still saves after a leave", "its agent had begun the stop"],
+)
+def test_only_an_abandoned_stop_is_followed_by_a_whole_one(
+    tmp_path: Path, state: TaskState, ends_at: int, then: list[str]
+) -> None:
+    engine, store = Slow(), DiskStore(tmp_path)
+    engine.ends_at = ends_at
+    store.keep(Kept(an_assignment(1), Report(task=TASK, state=state)))
+
+    stop_by_two_agents(engine, tmp_path, lambda: abandon_stops(store, tmp_path / "volumes.json"))
+
+    assert [what for _, what in engine.done] == ["pre_stop", "SIGINT", *then]
+    assert list((tmp_path / NOTES).iterdir()) == []
+
+
+STARTED_S = 1_767_225_600
+
+
+def hear(engine: Slow, data: Path, container: str, signal: int, after_s: int) -> TaskContainers:
+    """Let one agent hear of a signal, so long after the start; return the next agent."""
+    first, second = (
+        TaskContainers(engine, OWNER, Images(engine), data / "volumes.json") for _ in range(2)
+    )
+    first.know(TASK, "task")
+    actor = {"ID": container, "Attributes": {"signal": str(signal), "label": "x" * 100_000}}
+    event = {"Action": "kill", "Actor": actor, "timeNano": (STARTED_S + after_s) * 10**9}
+
+    async def causes_a_listing() -> bool:
+        reader = asyncio.StreamReader()
+        reader.feed_data(f"{json.dumps(event)}\n".encode())
+        reader.feed_eof()
+        return await Events(engine, OWNER, bool, lambda: None, first.note_signal)._hears(reader)
+
+    assert not run(causes_a_listing())
+    return second
+
+
+def test_a_stop_from_outside_is_not_cut_short(tmp_path: Path) -> None:
+    engine = Slow()
+    engine.ends_at = 45
+    containers = hear(engine, tmp_path, "task", 2, 5)
+
+    async def main() -> None:
+        with pytest.raises(RuntimeFailure) as caught:
+            await containers.stop(TASK, "SIGINT", Millis(1_000))
+        assert (str(caught.value), caught.value.temporary) == (WAITING.format("task"), True)
+        await containers.stop(TASK, "SIGINT", Millis(1_000))
+
+    run(main())
+
+    assert engine.done == []
+
+
+@pytest.mark.parametrize(
+    "event",
+    [("task", 1, 5), ("copy", 2, 5), ("task", 2, -5)],
+    ids=["another signal", "another container", "before a restart"],
+)
+def test_other_signals_delay_no_stop(tmp_path: Path, event: tuple[str, int, int]) -> None:
+    engine = Slow()
+
+    run(hear(engine, tmp_path, *event).stop(TASK, "SIGINT", GRACE_MS))
+
+    assert engine.done == [*FIRST, (60, "SIGKILL")]
+
+
+@pytest.mark.parametrize("at", [0, 2**33], ids=["long ago", "before the clock was set back"])
+def test_the_wait_for_a_stop_from_outside_ends(tmp_path: Path, at: int) -> None:
+    engine = Slow()
+    containers = hear(engine, tmp_path, "task", 2, 5)
+    os.utime(tmp_path / NOTES / "1.2", (at, at))
+
+    run(containers.stop(TASK, "SIGINT", GRACE_MS))
+
+    assert engine.done == [*FIRST, (60, "SIGKILL")]
+
+
+def test_the_signal_of_the_agent_is_not_one_from_outside(tmp_path: Path) -> None:
+    engine = Slow()
+    containers = TaskContainers(engine, OWNER, Images(engine), tmp_path / "volumes.json")
+    run(containers.stop(TASK, "SIGINT", GRACE_MS))
+
+    containers.note_signal("task", 2, Millis((STARTED_S + 5) * 1_000))
+
+    assert list((tmp_path / NOTES).iterdir()) == [tmp_path / NOTES / "1"]

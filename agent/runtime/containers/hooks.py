@@ -90,7 +90,7 @@ async def _exit_code(engine: Engine, container: str) -> int | None:
 async def _run_all(engine: Engine, container: str, hooks: tuple[Hook, ...]) -> None:
     for hook in hooks:
         while True:
-            while (await _state(engine, container)).get("Paused"):  # noqa: ASYNC110 - the engine's state
+            while (await state_of(engine, container)).get("Paused"):  # noqa: ASYNC110 - the engine's state
                 await asyncio.sleep(PAUSE_POLL_SECONDS)
             began = SystemClock().now()
             try:
@@ -211,7 +211,7 @@ async def stop(
         await send(engine, found["Id"], signal)
     while loop.time() < deadline:
         try:
-            state = await _state(engine, found["Id"])
+            state = await state_of(engine, found["Id"])
             if not state.get("Running"):
                 return
             if sent is not None:
@@ -231,7 +231,7 @@ async def _has_got(engine: Engine, identity: str, sent: SentSignal, grace_ms: Mi
     sent.expire(grace_ms)
     start = sent.start()
     try:
-        return bool(start) and (await _state(engine, identity)).get("StartedAt") == start
+        return bool(start) and (await state_of(engine, identity)).get("StartedAt") == start
     except RuntimeFailure as failure:
         if failure.temporary:
             raise
@@ -285,10 +285,10 @@ async def _send_default(engine: Engine, identity: str) -> None:
 
 
 async def _runs(engine: Engine, identity: str) -> bool:
-    return bool((await _state(engine, identity)).get("Running"))
+    return bool((await state_of(engine, identity)).get("Running"))
 
 
-async def _state(engine: Engine, identity: str) -> Mapping[str, Any]:
+async def state_of(engine: Engine, identity: str) -> Mapping[str, Any]:
     """The state of a container; empty if it is gone."""
     api = await engine.connect()
     try:

@@ -37,12 +37,7 @@ from agent.runtime.containers.left_containers import has_started, is_unfinished
 from agent.runtime.containers.logs import files_of, lines_of
 from agent.runtime.containers.lost_networks import with_losses
 from agent.runtime.containers.missed_ends import MissedEnds
-from agent.runtime.containers.mounts import (
-    check_paths,
-    may_need_server,
-    only_found,
-    with_files,
-)
+from agent.runtime.containers.mounts import check_paths, may_need_server, only_found, with_files
 from agent.runtime.containers.networks import Networks
 from agent.runtime.containers.observed import running_as_listed, seen_of
 from agent.runtime.containers.open_ports import Openings
@@ -255,7 +250,8 @@ class DockerRuntime:
 
     def changes(self) -> AsyncIterator[None]:
         """Yield whenever our containers, their ports or their networks may have changed."""
-        return Events(self._engine, self._owner, self._has_changed, self._forget_ended).changes()
+        calls = (self._has_changed, self._forget_ended, self._containers.note_signal)
+        return Events(self._engine, self._owner, *calls).changes()
 
     def _has_changed(self) -> bool:
         return self._former.has_changed or bool(self._openings and self._openings.have_changed)

@@ -6,13 +6,21 @@ writing after a second SIGINT.
 
 from contextlib import suppress
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from orb.clock import SystemClock
 from orb.ids import Millis, TaskId
 
 NOTES: Final = "sent-signals"
 """The folder of the notes, in the data folder of the agent."""
+
+
+class Earlier(NamedTuple):
+    """The note of a stop that this agent has not begun and does not continue."""
+
+    text: str = ""
+    left_ms: float = 0
+    """What is left of the time of the program."""
 
 
 class SentSignal:
@@ -42,11 +50,44 @@ class SentSignal:
         any age: the clock was set back."""
         if self._file:
             with suppress(OSError):
-                if abs(SystemClock().now() - self._file.stat().st_mtime * 1_000) > grace_ms:
+                if _age_ms(self._file) > grace_ms:
                     self._file.unlink()
 
-    def forget(self) -> None:
-        """Delete the note."""
+    def abandon(self) -> None:
+        """Note that nobody continues the stop, if there was one."""
         if self._file:
             with suppress(OSError):
-                self._file.unlink()
+                self._file.replace(self._file.with_suffix(".abandoned"))
+
+    def abandoned(self, grace_ms: Millis) -> Earlier:
+        """The stop that nobody has continued, with the start of its program."""
+        return self._earlier(".abandoned", grace_ms)
+
+    def note_from_outside(self, signal: int, at: Millis) -> None:
+        """Note that somebody else has sent a signal, *at* this time of the engine."""
+        if self._file:
+            with suppress(OSError):
+                self._file.parent.mkdir(exist_ok=True)
+                self._file.with_suffix(f".{signal}").write_text(str(at), encoding="ascii")
+
+    def from_outside(self, signal: int, limit_ms: Millis) -> Earlier:
+        """The last such signal of somebody else, with its time."""
+        return self._earlier(f".{signal}", limit_ms)
+
+    def forget(self) -> None:
+        """Delete all notes of the task."""
+        if self._file:
+            with suppress(OSError):
+                for file in (self._file, *self._file.parent.glob(f"{self._file.name}.*")):
+                    file.unlink(missing_ok=True)
+
+    def _earlier(self, suffix: str, limit_ms: Millis) -> Earlier:
+        if self._file:
+            with suppress(OSError, ValueError):
+                file = self._file.with_suffix(suffix)
+                return Earlier(file.read_text(encoding="ascii"), max(0, limit_ms - _age_ms(file)))
+        return Earlier()
+
+
+def _age_ms(file: Path) -> float:
+    return abs(SystemClock().now() - file.stat().st_mtime * 1_000)

@@ -24,6 +24,7 @@ from agent.runtime.containers.body import (
     LABEL_TASK,
     Owner,
 )
+from agent.runtime.containers.earlier_stops import outlives_them
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.frozen_starts import end_frozen_starts
 from agent.runtime.containers.hooks import own_signal, stop
@@ -64,6 +65,8 @@ class TaskContainers:
         self._copies = SecondCopies(engine, images)
         self._stops: dict[TaskId, asyncio.Task[None]] = {}
         """The stops that are under way."""
+        self._signalled: set[TaskId] = set()
+        """The tasks whose signals may come from this agent."""
 
     def know(self, task: TaskId, identity: str) -> None:
         """Record the container of a task."""
@@ -72,7 +75,14 @@ class TaskContainers:
     def forget(self, task: TaskId) -> None:
         """Forget the removed container of a task."""
         self._ids.pop(task, None)
+        self._signalled.discard(task)
         SentSignal(self._book, task).forget()
+
+    def note_signal(self, identity: str, signal: int, at: Millis) -> None:
+        """Record that the engine has sent a signal to a container; it soon forgets its events."""
+        for task, known in self._ids.items():
+            if known == identity and task not in self._signalled:
+                SentSignal(self._book, task).note_from_outside(signal, at)
 
     async def find(self, task: TaskId) -> Mapping[str, Any] | None:
         """The container of a task, as the engine lists it. Raises RuntimeFailure."""
@@ -150,7 +160,10 @@ class TaskContainers:
             return
         if found["State"] != "created" or await has_late_start(self._engine, found):
             signal = signal or await own_signal(self._engine, self._images, found)
-            await stop(self._engine, found, signal, grace_ms, SentSignal(book, task))
+            sent = SentSignal(book, task)
+            if await outlives_them(self._engine, found["Id"], signal, grace_ms, sent):
+                self._signalled.add(task)
+                await stop(self._engine, found, signal, grace_ms, sent)
 
     def _end_stop(self, task: TaskId) -> None:
         if not (stopping := self._stops.pop(task)).cancelled():
