@@ -48,6 +48,7 @@ def test_the_events_show_whether_a_container_ended_by_itself(
         ("kill 23", "", True),  # SIGURG: the engine has missed its end
         ("kill 10", "SIGUSR1", False),
         ("kill 28", "WINCH", False),
+        ("kill 28", "winch", False),
         ("kill 15", "", False),
         ("kill 15", "SIGQUIT", False),
     ],

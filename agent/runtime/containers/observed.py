@@ -364,7 +364,7 @@ def ended_alone(events: str, stop_signal: str = "") -> bool:
 def _number(name: str) -> str:
     """The number of a signal, as engines write it in events: 1 for `SIGHUP`, `HUP` and `1`."""
     known = signal.Signals.__members__
-    found = known.get(name) or known.get(f"SIG{name}")
+    found = known.get(name.upper()) or known.get(f"SIG{name.upper()}")
     return str(int(found)) if found else name
 
 
