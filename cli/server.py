@@ -189,9 +189,7 @@ async def _status_and_membership(client: "Client", old: str, new: New) -> tuple[
         return view, False
     if old != new.name:
         return view, True
-    # A server with another folder has no version. The first release shows no versions at all.
-    is_unheard = not there.version and any(one.version for one in view.servers)
-    if not there.healthy and (there.role != "learner" or is_unheard):
+    if not there.healthy and (there.role != "learner" or there.has_lost_folder):
         return view, False  # it is the old server, which is down or has lost its folder
     try:
         await client.add_server(new.name, str(new.place.client), str(new.place.peer))
@@ -267,7 +265,7 @@ async def _join(client: "Client", new: New, leaves: str) -> str:
 
 def _is_former_learner(view: StatusView, new: New) -> bool:
     """A dead learner looks like the one of an earlier attempt, until its successor answers. Raises
-    Conflict without -y: a good learner looks the same if a former server returns."""
+    Conflict without -y: nobody has been asked about its removal."""
     found = _find(view, new.name)
     is_former = found is not None and found.role == "learner" and found.has_lost_folder
     if is_former and not new.may_remove:

@@ -365,7 +365,8 @@ class ClusterLog:
             is_late=server.is_late(name),
             software=software,
             too_old=software is not None and not self._can_read(software),
-            has_lost_folder=server.has_lost_folder(name),
+            has_lost_folder=server.has_lost_folder(name)
+            and (votes or self._transport.has_empty_namesake(name)),
             cut=self._cut(name),
             certificate_ends=self._transport.certificate_ends(name),
             wrong_dates=self._transport.wrong_dates(name),

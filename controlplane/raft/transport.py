@@ -116,6 +116,11 @@ class PeerTransport:
         link = self._links.get(peer)
         return "" if link is None else link.wrong_dates
 
+    def has_empty_namesake(self, peer: str) -> bool:
+        """Whether another server with a member's name is connected, and knows nothing of us."""
+        hellos = self._hellos_of(peer, self.hello).values()
+        return any(one.identity != self.folder_of(peer) and not one.expects for one in hellos)
+
     def renew(self) -> None:
         """Make the others reconnect, so that they see this server's new certificate."""
         for connection in list(self._inbound):

@@ -283,7 +283,8 @@ def test_a_server_that_lost_its_folder_is_replaced_at_its_own_address(
     orbctl: Orbctl, cluster: FakeCluster, role: str
 ) -> None:
     leader = replace(a_server("s1", "leader"), version="0.2.0")
-    cluster.status = a_status(servers=(leader, a_server("s3", role, healthy=False)))
+    lost = replace(a_server("s3", role, healthy=False), has_lost_folder=role == "learner")
+    cluster.status = a_status(servers=(leader, lost))
     result = orbctl("server", "replace", "s3", "s3=10.0.0.3", "-y", "--timeout", "1s")
     assert result.stdout.splitlines()[0] == "server s3 is removed"
     assert changes(cluster)[:2] == [

@@ -136,8 +136,7 @@ def test_a_context_keeps_a_server_that_answers(
 def test_a_dead_learner_is_removed_once_its_successor_answers_at_its_address(
     orbctl: Orbctl, cluster: FakeCluster, role: str, words: list[str], removals: int
 ) -> None:
-    """The successor starts after the command. It looks the same if a former server returns while a
-    good learner is silent, so nobody is removed without the question or -y."""
+    """The successor starts after the command. Nobody is removed without the question or -y."""
     leader = replace(a_server("s1", "leader"), version="0.2.0")
     dead = replace(a_server("s4", "learner", healthy=False), version="0.2.0")
 

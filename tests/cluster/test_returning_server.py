@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from cli.server_votes import answering
 from tests.cluster.harness import PATIENCE_SECONDS, Cluster, a_cluster, free_port, patiently
 from tests.cluster.test_members import EXIT_NOT_MEMBER
 
@@ -103,3 +104,38 @@ async def test_its_late_answers_after_a_pause_do_not_count(tmp_path: Path) -> No
         code, told = await cluster.orbctl("server", "add", new, "--timeout=60s")
         assert code == 0, told
         assert old.wait(PATIENCE_SECONDS) == EXIT_NOT_MEMBER
+
+
+@pytest.mark.parametrize("meanwhile", ["it returns", "another leader", "an empty one starts"])
+async def test_a_silent_learner_gives_way_only_to_an_empty_server(
+    tmp_path: Path, meanwhile: str
+) -> None:
+    with a_cluster(tmp_path) as cluster:
+        name = await remove_a_dead_follower(cluster)
+        others, former = tuple(cluster.processes), cluster.ports[name]
+        ports = cluster.ports[name] = (free_port(), free_port())
+        new = f"{name}={cluster.place(name)}"
+        options = [f"--name={name}", f"--servers={new}", "--join"]
+        cluster._run(name, "controlplane", [*options, f"--data={tmp_path / 'new'}"])
+        async with cluster.client() as client:
+            await client.add_server(name, *(f"127.0.0.1:{port}" for port in ports))
+        await cluster.digests_agree()
+        cluster.kill(name)
+        is_replaced = meanwhile == "an empty one starts"
+        if is_replaced:
+            cluster._run(name, "controlplane", [*options, f"--data={tmp_path / 'empty'}"])
+        elif meanwhile == "another leader":
+            await restart(cluster, *others)
+        else:
+            cluster.ports[name] = former
+            cluster.start(name)
+            assert cluster.processes.pop(name).wait(PATIENCE_SECONDS) == EXIT_NOT_MEMBER
+
+        async def is_silent() -> bool:
+            async with cluster.client(*others) as client:
+                return name not in answering(await client.status())
+
+        await patiently(is_silent)
+        timeout = f"--timeout={60 if is_replaced else 2}s"
+        code, told = await cluster.orbctl("server", "replace", name, new, "-y", timeout)
+        assert (code, "is removed" in told) == (0 if is_replaced else 3, is_replaced), told
