@@ -8,45 +8,60 @@ _SECRET_NAME: Final = re.compile(
     re.IGNORECASE,
 )
 _INNER_WORD: Final = re.compile(r"(?<=[a-z0-9])(?=[A-Z])")
-# Each pattern must take linear time: servers apply them to commands of any length. So an attempt
-# begins only once in each word, address or program.
-_PASSWORD_OF_URL: Final = re.compile(
-    r"(?<![^\s@])(?=[^\s@]++@)([^\s@]*?://[^\s/:@]*):[^\s@]++@",
-)
 _SO_NAMED: Final = (
     r"[\w.-]*(?:pass(?:w(?:or)?d|phrase)?|pwd|secret|token|credentials?|masterauth|api[-_]?key)"
 )
-_VALUE: Final = r"""(?:\\?"[^"]*"|'[^']*'|[^\s;&,"']+)"""
+_IN_NAMES: Final = "pass pwd secret token credent masterauth key"
+_CUT: Final = r"(?=…(?: -> |; |$))"
+"""Where the changes of a release cut a long command."""
+_VALUE: Final = rf"""(?:\\?"[^"]*?(?:"|{_CUT})|'[^']*?(?:'|{_CUT})|[^\s;&,"']+)"""
 """Errors of the Docker Engine repeat a command with `\\` before its quotes."""
+_SENTENCE: Final = (
+    r"(?-i:(?:(?:is|are|was) (?:required|missing|empty|invalid|deprecated|not)"
+    r"|(?:must|cannot) (?:be|not)|(?:requires|needs|expects) an?|(?:option|flag) (?:is|requires))"
+    r"(?![^\s.,;:]))"
+)
+"""How errors go on after the name of an option. Always two words: one could be a password."""
+_DENIED: Final = r"(?: server message:| authorization failed\b)"
+"""How the error of a refused pull goes on after `may require authorization:`."""
+_DIGEST: Final = r"\d{1,5}/[\w./:-]*+@sha256:[0-9a-f]{64}"
+"""The rest of the URL of an image, from its port on."""
 _USER: Final = r" (?:-\w{0,9}[uU] ?|--(?:proxy-)?user[ =])"
 """The option of curl before `user:password`."""
 
 
-def _after(program: str, option: str, value: str = _VALUE) -> re.Pattern[str]:
+def _after(program: str, option: str, value: str = _VALUE) -> str:
     """The *value* after the first such *option* of a *program*."""
-    return re.compile(rf"(\b{program}(?:(?!\b{program})[^;&|])*?{option}){value}")
+    return rf"(\b{program}(?:(?!\b{program})[^;&|])*?{option}){value}"
 
 
-_BEFORE_PASSWORDS: Final = (
-    re.compile(rf"((?<![\w.-])--?{_SO_NAMED}[ =]){_VALUE}", re.IGNORECASE),
-    re.compile(rf"((?<![\w.-]){_SO_NAMED} ?= ?){_VALUE}", re.IGNORECASE),
-    _after(r"(?:mysql|mariadb)", " -p"),
-    _after(r"redis-cli\b", " -a "),
-    _after(r"(?:mongo(?:sh|dump|restore)?|cqlsh)\b", " -p "),
-    re.compile(rf"(\bsshpass -p ?){_VALUE}"),
-    re.compile(rf"(\b(?:x-api-key: ?|(?:account|sharedaccess)key=)){_VALUE}", re.IGNORECASE),
-    _after(r"sqlcmd\b", " -P ?"),
-    _after(r"ldap(?:search|whoami)\b", " -w "),
-    _after(r"curl\b", rf"{_USER}[^\s:\"']*:", r"[^\s;&,\"']+"),
-    _after(r"curl\b", rf"{_USER}'[^:']*:", r"[^']+"),
-    _after(r"curl\b", rf"{_USER}\"[^:\"]*:", r"[^\"]+"),
-    re.compile(rf"(\b(?:password|identified by) )(?=[\"']){_VALUE}", re.IGNORECASE),
-    re.compile(rf"(\bauthorization: ?(?:\w+ )?){_VALUE}", re.IGNORECASE),
-    re.compile(r"(://[^\s/:]*+:)[^\s/?,\"']+(?=@)"),  # with `@` in the user or the password
-    re.compile(r"(?<!\S)([^\s:]*+:)(?!//)\S+(?=@(?:tcp[46]?|unix)?\()"),  # MySQL's driver for Go
-    re.compile(rf'("{_SO_NAMED}" ?: ?")(?:[^"\\]|\\.)++', re.IGNORECASE),
+# Each pattern must take linear time: servers apply them to commands of any length. So an attempt
+# begins only once in each word, address or program.
+_FORMS: Final = (
+    ("@", rf"(?<![^\s@])(?=[^\s@]++@)([^\s@]*?://[^\s/:@]*:)(?!{_DIGEST})[^\s@]++(?=@)"),
+    (_IN_NAMES, rf"(?i)((?<![\w.-])--?{_SO_NAMED}(?:=| (?!{_SENTENCE}))){_VALUE}"),
+    (_IN_NAMES, rf"(?i)((?<![\w.-])(?=[\w.-]++ ?=){_SO_NAMED} ?= ?){_VALUE}"),
+    ("mysql mariadb", _after(r"(?:mysql|mariadb)", " -p")),
+    ("redis-cli", _after(r"redis-cli\b", " -a ")),
+    ("mongo cqlsh", _after(r"(?:mongo(?:sh|dump|restore)?|cqlsh)\b", " -p ")),
+    ("sshpass", rf"(\bsshpass -p ?){_VALUE}"),
+    ("key", rf"(?i)(\b(?:x-api-key: ?|(?:account|sharedaccess)key=)){_VALUE}"),
+    ("sqlcmd", _after(r"sqlcmd\b", " -P ?")),
+    ("ldap", _after(r"ldap(?:search|whoami)\b", " -w ")),
+    ("curl", _after(r"curl\b", rf"{_USER}[^\s:\"']*:", r"[^\s;&,\"']+")),
+    ("curl", _after(r"curl\b", rf"{_USER}'[^:']*:", rf"(?:(?!{_CUT})[^'])+")),
+    ("curl", _after(r"curl\b", rf"{_USER}\"[^:\"]*:", rf"(?:(?!{_CUT})[^\"])+")),
+    ("password dent", rf"(?i)(\b(?:password|identified by) )(?=[\"']){_VALUE}"),
+    ("author", rf"(?i)(\bauthorization:(?!{_DENIED}) ?(?:\w+ )?){_VALUE}"),
+    ("@", r"(://[^\s/:]*+:)[^\s/?,\"']+(?=@)"),  # with `@` in the user or the password
+    ("@", r"(?<!\S)([^\s:]*+:)(?!//)\S+(?=@(?:tcp[46]?|unix)?\()"),  # MySQL's driver for Go
+    (_IN_NAMES, rf'(?i)("{_SO_NAMED}" ?: ?")(?:(?!{_CUT})[^"\\]|\\.)++'),
+    ("…", rf"(://[^\s/:@\[]*+:)[^\s/@…]++{_CUT}"),  # without its `@`; it may be a port
 )
-"""Text before a password in commands, connection strings, SQL, JSON and HTTP headers."""
+"""Text before a password in commands, connection strings, SQL, JSON and HTTP headers. A pattern is
+tried only if the text has one of the words before it: looking for those is much faster."""
+_BEFORE_PASSWORDS: Final = tuple((set(words.split()), re.compile(form)) for words, form in _FORMS)
+_WORDS: Final = frozenset(word for words, _ in _BEFORE_PASSWORDS for word in words)
 
 
 def hidden(name: str, value: str) -> str:
@@ -57,7 +72,9 @@ def hidden(name: str, value: str) -> str:
 
 def discreet(text: str) -> str:
     """*text* with `***` for the passwords in its URLs, options and `password=…`."""
-    text = _PASSWORD_OF_URL.sub(r"\1:***@", text)
-    for words in _BEFORE_PASSWORDS:
-        text = words.sub(r"\1***", text)
+    folded = text.casefold()
+    found = {word for word in _WORDS if word in folded}
+    for words, form in _BEFORE_PASSWORDS:
+        if not found.isdisjoint(words):
+            text = form.sub(r"\1***", text)
     return text

@@ -196,6 +196,9 @@ def test_passwords_in_commands_are_not_shown(command: str, shown: str) -> None:
         "pass",
         "password ",
         "password='",
+        "://a:1/",
+        "://a:b… ",
+        '--pass "…',
         "@",
     ],
 )

@@ -1,0 +1,74 @@
+"""Hiding passwords leaves the words of errors, and also finds those in commands that were cut."""
+
+import time
+
+import pytest
+
+from controlplane.state import wording
+from orb.passwords import discreet
+
+
+@pytest.mark.parametrize(
+    "message",
+    [
+        "error: --password is required",
+        "--token must be set.",
+        "option --api-key requires an argument",
+        "the --client-secret flag is missing",
+        "may require authorization: server message: insufficient_scope: authorization failed",
+        "may require authorization: authorization failed: no basic auth credentials",
+        f"docker://registry:5000/shop/web:1@sha256:{'0' * 64}: not found",
+    ],
+)
+def test_an_error_keeps_its_words(message: str) -> None:
+    assert discreet(message) == message
+
+
+@pytest.mark.parametrize(
+    ("form", "password"),
+    [
+        ("x --password {}", "is"),
+        ("x --password {} --verbose", "required"),
+        ("x --password {} notes.txt", "is"),
+        ("x --password={} required", "is"),
+        ("--token is required with --password {}", "hunter2"),
+        ("x --password {} is invalid", "hunter2"),
+        ("redis://me:{}@db", "12/ab"),
+        ("X --CREDENTIALS {}", "hunter2"),
+        ("Pwd = {}", "hunter2"),
+        ("x --secret {}", "hunter2"),
+        ("x --apikey {}", "hunter2"),
+        ("mariadb -p{}", "hunter2"),
+        ("cqlsh -p {}", "hunter2"),
+    ],
+)
+def test_a_password_is_hidden_whatever_it_resembles(form: str, password: str) -> None:
+    assert discreet(form.format(password)) == form.format("***")
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "celery -b redis://me:ZZZZZZ@db:6379/0",
+        'redis-server --requirepass "ZZZ ZZZ"',
+        "PGPASSWORD='ZZZZZZ' psql",
+        "curl -u 'me:ZZZZZZ' x",
+        'curl -u "me:ZZZZZZ" x',
+        'x {"password":"ZZZZZZ"}',
+    ],
+)
+def test_no_cut_of_a_changed_command_shows_its_password(command: str) -> None:
+    for length in range(wording.TEXT_CHARACTERS_MAX):
+        old, new = (wording.value("command", (one * length, command)) for one in "ab")
+        assert "Z" not in discreet(f"web: command {old} -> {new}")
+
+
+def test_a_message_without_a_sign_of_a_password_is_not_searched() -> None:
+    """The leader looks at the message of every report."""
+
+    def seconds(end: str) -> float:
+        text, began = "no such file or directory " * 10_000 + end, time.process_time()
+        discreet(text)
+        return time.process_time() - began
+
+    assert 3 * seconds("") < seconds("password key author @ curl mysql mongo")
