@@ -61,6 +61,8 @@ DIFFERENCES: Final = (
     "* `environment: {A: null}` in an included file reads its `.env`, as `[A]` does.",
     "* `!reset` also removes a value that `<<` has merged, and a single item of a list such as",
     "  `ports` or `volumes`. Compose keeps both.",
+    "* In `x-orb`, an override replaces `steps`, the `command` of `lag`, and the whole rule of",
+    "  `ingress` with the same host and path. Other rules of `ingress` stay.",
     "* An unquoted date or very long number, such as `2001-01-01`, stays as written.",
     "* Values in a `label_file` can use the variables of the shell and of `.env`.",
 )

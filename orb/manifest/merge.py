@@ -274,6 +274,7 @@ _SERVICE_RULES: Final[Mapping[Where, Rule]] = {
     ("build",): _build,
     ("logging",): _logging,
     ("extra_hosts",): _hosts,
+    ("x-orb", "autoscale", "lag", "command"): _replaced,
     ("x-orb", "ingress"): _ingress,
     ("x-orb", "rollout", "steps"): _replaced,
 }  # fmt: skip

@@ -45,7 +45,7 @@ DEPLOY: Final[Table] = table(
     honoured("placement", "the nodes on which replicas may run"),
     honoured("replicas", "the number of replicas"),
     honoured("resources", "the reservations and limits of a replica"),
-    honoured("restart_policy", "when a replica that ended is replaced"),
+    honoured("restart_policy", "when a replica that ended is replaced; overrides `restart`"),
     ignored("rollback_config", "`update_config` also applies to rollbacks"),
     honoured("update_config", "how a release replaces replicas"),
 )
