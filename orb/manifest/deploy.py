@@ -4,13 +4,13 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final
 
-from orb.constraints import ATTRIBUTES, LABEL_PREFIX, canonical_arch, parse
+from orb.constraints import ATTRIBUTES, LABEL_PREFIX, Constraint, Operator, canonical_arch, parse
 from orb.data_folders import runs_database
 from orb.errors import InvalidInput
 from orb.ids import Millis
 from orb.manifest.context import Context
 from orb.manifest.diagnostics import did_you_mean, excerpt
-from orb.manifest.nodes import Entry, Node, Scalar
+from orb.manifest.nodes import Entry, Node, Scalar, word_of
 from orb.manifest.other_keys import PLACEMENT, PREFERENCE, RESTART_POLICY, UPDATE_CONFIG
 from orb.spec import (
     REPLICAS_MAX,
@@ -108,6 +108,8 @@ def read_restart(
     if "restart_policy" in deploy:
         written = deploy["restart_policy"]
         policy = _restart_policy(written.node, usual, context)
+        if "restart" in service:
+            _warn_of_ignored_restart(name, service["restart"], policy.condition, context)
     elif names_restart(service):
         written = service["restart"]
         policy = _restart(written.node, usual, context)
@@ -122,6 +124,22 @@ def read_restart(
         message = "a job cannot be restarted whenever it ends"
         context.problems.error(written.key_place, message, "Use `on-failure`.")
     return policy
+
+
+def _warn_of_ignored_restart(
+    name: str, restart: Entry, applies: RestartCondition, context: Context
+) -> None:
+    """All services often share one `deploy`, also a migration that must run only once."""
+    word = word_of(restart.node).partition(":")[0]
+    meant = CONDITIONS.get("no" if word == "false" else word, applies)
+    if meant is not applies:
+        names = {condition: text for text, condition in reversed(CONDITIONS.items())}
+        context.problems.warn(
+            restart.key_place,
+            f"`restart` has no effect on {name}: `deploy.restart_policy` applies, with the "
+            f"condition `{names[applies]}`",
+            f"Write `condition: {names[meant]}` there, or remove one of them.",
+        )
 
 
 def _restart(node: Node, usual: RestartCondition, context: Context) -> RestartPolicy:
@@ -256,10 +274,25 @@ def _constraints(entries: Entries, context: Context) -> tuple[str, ...]:
             context.problems.warn(place, message, _ROLE_REMEDY)
             continue
         try:
-            found.append(str(parse(text)))
+            constraint = parse(text)
         except InvalidInput as error:
             context.problems.refuse(place, error)
+            continue
+        found.append(str(constraint))
+        # A wrong `==` shows by itself: the service finds no node.
+        if constraint.op is Operator.NOT_EQUAL and _looks_like_syntax(constraint):
+            context.problems.warn(
+                place,
+                f"{excerpt(text)} may exclude no node: everything after `!=` is one literal value",
+                "Write one constraint for each value, without quotes or `*` in it.",
+            )
     return tuple(found)
+
+
+def _looks_like_syntax(constraint: Constraint) -> bool:
+    """Whether the value seems meant as a list, a pattern or quoted text. Labels may have spaces."""
+    signs = "\"',*&|=" if constraint.attribute.startswith(LABEL_PREFIX) else "\"',*&|= "
+    return any(sign in constraint.values[0] for sign in signs)
 
 
 def _spread(entries: Entries, context: Context) -> tuple[str, ...]:
