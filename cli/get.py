@@ -190,6 +190,8 @@ def get(
             raise missing(kind, name, query.environment)
         is_past = bool(at and views) and kind == "services" and output in {"table", "wide"}
         print_views("declared" if is_past else kind, views, output)
+        if not views and not stale:  # the check needs a leader
+            await warn_of_unknown(client, meant)
 
     scope.run(work)
 
@@ -224,13 +226,13 @@ def events(scope: Scope, *, name: str, output: str, watch: bool, node: str, limi
             return
         print_views("events", views := await client.get(meant), output)
         if not views:
-            await _warn_of_unknown(client, meant, own)
+            await warn_of_unknown(client, meant, own)
 
     scope.run(work)
 
 
-async def _warn_of_unknown(client: "Client", query: Query, name: str) -> None:
-    """Say if the name or the node of a query without events does not exist. That is no error: a
+async def warn_of_unknown(client: "Client", query: Query, name: str = "") -> None:
+    """Say if the name or the node of a query without results does not exist. That is no error: a
     script may ask before it applies the app."""
     for environment, word, kind in ((query.environment, name, ""), ("", query.node, "node")):
         with suppress(OrbError):
@@ -246,7 +248,7 @@ async def _for_ever(client: "Client", query: Query, output: str, name: str = "")
     newest, is_first = 0, True
     async for views in client.watch(replace(query, after=0)):
         if is_first and not views:
-            await _warn_of_unknown(client, query, name)
+            await warn_of_unknown(client, query, name)
         is_first = False
         for view in cast("tuple[EventView, ...]", views):
             if view.sequence <= newest:

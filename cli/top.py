@@ -8,7 +8,7 @@ import click
 from cli.columns import Column, table_of
 from cli.completion import complete_name, completes
 from cli.formatting import cpus, memory, now, per_second
-from cli.get import Kind, missing, warn_of_idle_node
+from cli.get import Kind, missing, warn_of_idle_node, warn_of_unknown
 from cli.naming import narrowed, with_container_name
 from cli.output import (
     JSON_VERSION,
@@ -170,10 +170,7 @@ def top(scope: Scope, *, what: str, name: str, output: str, watch: bool, node: s
     async def work(client: "Client") -> None:
         meant = await with_container_name(client, query, name)
         if not watch:
-            found = await _fetch_usage(client, meant)
-            if name and not found and output == "table":
-                raise missing(what, name, environment)
-            _print(what, found, output)
+            await _print_once(client, meant, name, output)
             return
         screen = Screen()
         is_first = True
@@ -192,6 +189,15 @@ def top(scope: Scope, *, what: str, name: str, output: str, watch: bool, node: s
             is_first = False
 
     scope.run(work)
+
+
+async def _print_once(client: "Client", query: Query, name: str, output: str) -> None:
+    found = await _fetch_usage(client, query)
+    if name and not found and output == "table":
+        raise missing(query.kind, name, query.environment)
+    _print(query.kind, found, output)
+    if not found:
+        await warn_of_unknown(client, query)
 
 
 async def _fetch_usage(client: "Client", query: Query) -> tuple[UseView, ...]:
