@@ -91,7 +91,8 @@ def logs(
     """Show the output of a service, a replica or an app: `logs -f web`, `logs web/2`.
 
     `logs --grep 'time.?out' --since 2d` searches all nodes; name a service or a node to search
-    less. With -f it shows matching lines as they arrive.
+    less. With -f it shows matching lines as they arrive. Patterns are Python's: `a|b` finds
+    either. The codes of colours count as text, so write `ERROR.*timeout` for coloured output.
 
     Without a name it shows the app of the manifest in this folder, or the only app. --grep searches
     all apps.
