@@ -8,6 +8,7 @@ from controlplane.reconcilers.autoscale import autoscale
 from controlplane.reconcilers.blocks import blocks
 from controlplane.reconcilers.certificates import certificates
 from controlplane.reconcilers.clock import clock
+from controlplane.reconcilers.copies import copies
 from controlplane.reconcilers.dependencies import dependencies
 from controlplane.reconcilers.drain import drain
 from controlplane.reconcilers.isolation import Isolation
@@ -39,6 +40,7 @@ RECONCILERS: Final[tuple[Reconciler, ...]] = (
     node_health,
     losses,
     workers,
+    copies,
     renamed,
     dependencies,
     autoscale,

@@ -1,7 +1,7 @@
 """Keeps a new replica off the volumes of the other replicas of its service, also of those that are
 scaled away or between two tasks. Their nodes look empty, and have a volume of the right name."""
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cache, cached_property, partial
 from typing import NamedTuple
 
@@ -63,11 +63,12 @@ class SiblingVolumes:
             if spec.is_global or not is_apart or self._takes_turns(key.owner):
                 continue
             for data in last_uses.named(key, spec.task):
-                if others := {*taken_copies.numbers(state.nodes[home].used, data)} - {key.number}:
+                if other := taken_copies.taker(state, key, data, home):
                     return (
-                        f"{key.service}/{min(others)} has taken over its {data.words} on {home}. "
-                        "It starts on another node once that one is ready, unless it has other "
-                        "data there: see `Lost data of a node` in docs/troubleshooting.md"
+                        f"{key.service}/{other} has taken over its {data.words} on {home}. "
+                        "It starts on another node once all users of that copy have been ready for "
+                        "a minute, unless it has other data there: see `Lost data of a node` in "
+                        "docs/troubleshooting.md"
                     )
         return ""
 
@@ -160,10 +161,10 @@ def _takes_turns(state: State, key: ServiceKey) -> bool:
     return spec.is_job or any(has_completed_work(spec, task) for task in tasks)
 
 
-def _uses(used: Iterable[Use]) -> Iterator[tuple[Volume, int]]:
+def _uses(used: Sequence[Use]) -> Iterator[tuple[Volume, int]]:
     """The volumes in these records, each with the number of its replica. Other kinds of records
     match no volume."""
-    for use in used:
+    for use in taken_copies.current(used):
         word, _, rest = use.key.partition(" ")
         reported, _, number = word.rpartition("/")
         if number.isdecimal():

@@ -23,6 +23,7 @@ from controlplane.state import (
     secrets,
     service_addresses,
     steering,
+    taken_copies,
     tasks,
     times,
 )
@@ -69,6 +70,7 @@ from controlplane.state.own_commands import (
     EndTrial,
     FailCertificate,
     GiveBlocks,
+    HandOverCopy,
     Happened,
     MarkAnswered,
     MarkCertificates,
@@ -330,7 +332,15 @@ def _on_access(
             assert_never(command)
 
 
-_NodeCommand = SetAvailability | SetLabels | RemoveNode | RenameNode | RegisterNode | SetNodeStatus
+_NodeCommand = (
+    SetAvailability
+    | SetLabels
+    | RemoveNode
+    | RenameNode
+    | RegisterNode
+    | SetNodeStatus
+    | HandOverCopy
+)
 
 
 def _on_nodes(state: State, stamp: Stamp, command: _NodeCommand) -> Answer:
@@ -345,6 +355,8 @@ def _on_nodes(state: State, stamp: Stamp, command: _NodeCommand) -> Answer:
             return node_names.rename(state, stamp, command)
         case RegisterNode():
             return nodes.register(state, stamp, command)
+        case HandOverCopy():
+            return taken_copies.hand_over(state, command)
         case SetNodeStatus():
             return nodes.set_status(state, stamp, command)
         case _:

@@ -13,6 +13,7 @@ from controlplane.state.own_commands import (
     CreateTasks,
     EndTrial,
     GiveBlocks,
+    HandOverCopy,
     Happened,
     LoseTasks,
     MarkAnswered,
@@ -312,6 +313,7 @@ Single = (
     | ReapTasks
     | ReapReplicas
     | MarkWorkers
+    | HandOverCopy
     | SetReleaseStatus
     | RollBack
     | AdvanceRollout

@@ -6,7 +6,7 @@ from typing import Final, TypeVar
 
 from controlplane.state import blobs, claims
 from controlplane.state.drafts import changed
-from controlplane.state.records import Use
+from controlplane.state.records import TAKEN, Use
 from controlplane.state.tables import Node, Replica, Service, SpecKey, State, Task
 from orb.colocation import ties_of
 from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey
@@ -183,6 +183,9 @@ def _note_used(state: State, node: NodeName, old: tuple[Use, ...], new: tuple[Us
         for use in old:
             del state.used_on[use.key]
         state.used_on.update((use.key, (node, use)) for use in new)
+        state.taken_on.pop(node, None)
+        if marks := {use.key: None for use in new if use.key.endswith(TAKEN)}:
+            state.taken_on[node] = marks
 
 
 def _count_volumes(state: State, old: tuple[str, ...], new: tuple[str, ...]) -> None:
@@ -252,7 +255,7 @@ def rebuild(state: State) -> None:
     for service in state.services.values():
         state.services_of_app.setdefault(service.key.owner, {})[service.key.service] = None
         _claim(state, service)
-    state.left_on, state.used_on, state.nodes_with_volume = {}, {}, {}
+    state.left_on, state.used_on, state.taken_on, state.nodes_with_volume = {}, {}, {}, {}
     for node in state.nodes.values():
         _note_left(state, node.name, (), node.left)
         _note_used(state, node.name, (), node.used)

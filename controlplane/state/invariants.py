@@ -37,6 +37,7 @@ _DERIVED = (
     "tasks_of_spec",
     "revisions_of_service",
     "blob_uses",
+    "taken_on",
     "nodes_with_volume",
     "places",
     "published",

@@ -153,6 +153,15 @@ class ReapReplicas:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class HandOverCopy:
+    """Make the copy of a volume that a task has taken from another replica its own."""
+
+    task: TaskId
+    ready_since: Millis
+    """Nothing changes unless the task, and those that share the copy, were ready from then on."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class MarkWorkers:
     """Mark services without a restart policy as workers: their tasks are always started again.
     Services that are too new to be one are skipped (controlplane.state.finishing)."""

@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass, replace
 from enum import IntEnum
+from typing import Final
 
 from orb.ids import Millis, NodeName, ReplicaKey, TaskId
 from orb.lifecycle import RUN, TERMINAL, Desired, TaskState
@@ -173,6 +174,10 @@ class Use:
         if self.resumed_by is None or service in self.resumed_by:
             return self
         return replace(self, resumed_by=(*self.resumed_by, service))
+
+
+TAKEN: Final = " taken"
+"""Ends the marks of controlplane.state.taken_copies."""
 
 
 def found_key(key: ReplicaKey) -> str:

@@ -66,7 +66,6 @@ def report(state: State, stamp: Stamp, command: ReportTasks) -> Answer:
         taken += 1
         if after.ready and not before.ready:
             ready.append(after)
-            taken_copies.hand_over(state, after)
             former_homes.restore(state, after.replica.owner)
         else:
             _record(state, stamp, before, after)

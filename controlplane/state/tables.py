@@ -155,6 +155,8 @@ class State:
     """The nodes with data of deleted replicas, by the first word of `Node.left`."""
     used_on: dict[str, tuple[NodeName, Use]] = field(default_factory=dict)
     """Each entry of `Node.used` by its key, with the node."""
+    taken_on: dict[NodeName, dict[str, None]] = field(default_factory=dict)
+    """The marks of taken copies in `Node.used`; no row for none."""
     nodes_with_volume: dict[str, int] = field(default_factory=dict)
     """How many nodes report each volume; no row for none."""
     assigned_at: dict[NodeName, int] = field(default_factory=dict)

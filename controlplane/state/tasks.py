@@ -11,6 +11,7 @@ from controlplane.state import (
     indexes,
     lost_work,
     replicas,
+    taken_copies,
 )
 from controlplane.state.commands import (
     COPIES_MAX,
@@ -61,6 +62,7 @@ def create(state: State, stamp: Stamp, command: CreateTasks) -> Answer:
         if _may_hold_more(state, service, key, command):
             replicas.occupy(state, key, command.home, is_restart=command.is_restart)
             made.append(_make(state, stamp, service, key, command))
+            taken_copies.claim(state, made[-1])
     events.record_tasks(state, stamp, "task.created", made, f"made ({command.reason})")
     return Applied(number=len(made), changed=bool(made))
 
@@ -159,6 +161,7 @@ def assign(state: State, stamp: Stamp, command: AssignTasks) -> Answer:
             task, node=name, state=assigned, since=stamp.now, placed=command.why, beside=beside
         )
         indexes.put_task(state, moved)
+        taken_copies.claim(state, moved)
         placed.append(moved)
     events.record_placed(state, stamp, placed)
     return Applied(number=len(placed), changed=bool(placed))

@@ -46,6 +46,7 @@ from controlplane.state.drafts import changed
 from controlplane.state.own_commands import (
     EndTrial,
     FailCertificate,
+    HandOverCopy,
     MarkAnswered,
     MarkCertificates,
     MarkWorkers,
@@ -250,6 +251,7 @@ SINGLES: st.SearchStrategy[Single] = st.one_of(
         release=RELEASES,
         names=st.tuples(SERVICES.map(lambda key: key.service)),
     ),
+    st.builds(HandOverCopy, task=TASKS, ready_since=st.integers(0, 1 << 42)),
     st.builds(MarkWorkers, services=st.lists(SERVICES, max_size=2).map(tuple)),
     st.builds(ReapReplicas, replicas=st.lists(REPLICAS, max_size=3).map(tuple)),
     st.builds(SetReleaseStatus, app=APPS, number=RELEASES, status=st.sampled_from(ReleaseStatus)),

@@ -5,15 +5,24 @@ from dataclasses import replace
 import pytest
 
 from controlplane.scheduler import schedule
-from controlplane.state.commands import DeleteApp, RegisterNode, ReportTasks, Steering, SteerRollout
+from controlplane.state.commands import (
+    Applied,
+    DeleteApp,
+    RegisterNode,
+    ReportTasks,
+    Steering,
+    SteerRollout,
+)
+from controlplane.state.own_commands import HandOverCopy
 from controlplane.state.records import Use
 from controlplane.state.rows import RemovedNode
 from controlplane.state.tables import Task
 from orb.ids import NodeName
-from orb.lifecycle import TaskState
-from orb.spec import Mode, Mount, MountKind, ServiceSpec
+from orb.lifecycle import Availability, TaskState
+from orb.spec import Condition, Dependency, Mode, Mount, MountKind, RestartCondition, ServiceSpec
 from orb.work import Report
 from tests.factories import a_service_spec, a_volume, some_facts
+from tests.reconcilers.copy_histories import History, history
 from tests.reconcilers.settling import failed
 from tests.reconcilers.test_cost_of_renames import calls
 from tests.reconcilers.test_down_in_pause import SHOP
@@ -24,15 +33,18 @@ from tests.reconcilers.test_sibling_volumes import (
     WITH_PORT,
     WITH_SIDECAR,
     Cluster,
+    completes,
     limited,
     without_n2,
 )
+from tests.soak import blocks
 
 TWO_VOLUMES = a_service_spec("db", mounts=(a_volume(), replace(a_volume("wal"), target="/wal")))
 KINDS = [(DB,), (limited(1),), (WITH_PORT,), (TWO_VOLUMES,), (DB, BACKUP), WITH_SIDECAR]
 TAKEN = (
-    "db/2 has taken over its volume data on n3. It starts on another node once that one is ready, "
-    "unless it has other data there: see `Lost data of a node` in docs/troubleshooting.md"
+    "db/2 has taken over its volume data on n3. It starts on another node once all users of that "
+    "copy have been ready for a minute, unless it has other data there: see `Lost data of a node` "
+    "in docs/troubleshooting.md"
 )
 
 
@@ -45,6 +57,7 @@ def adopted(*services: ServiceSpec, nodes: int) -> Cluster:
     cluster = without_n2(*services, nodes=nodes)
     down(cluster)
     cluster.scale(services, 2)
+    cluster.run(30, 10_000)
     assert cluster.places() == ["n1", "n3"]
     return cluster
 
@@ -128,6 +141,7 @@ def test_it_can_take_a_copy_in_its_turn() -> None:
         else:
             cluster.do(RegisterNode(facts=facts))
         cluster.scale((DB,), replicas)
+        cluster.run(30, 10_000)
     cluster.scale((DB,), 3)
     assert cluster.places() == ["n2", "n3", "n4"]
 
@@ -158,7 +172,7 @@ def test_it_does_not_start_empty_while_the_other_has_never_been_ready() -> None:
     cluster.scale((DB,), 2, 3)
     assert (cluster.where("db/3"), reasons(cluster)) == (["-"], [TAKEN])
     cluster.behaviour = lambda _: None
-    cluster.run(60, 10_000)
+    cluster.run(120, 10_000)
     assert cluster.places() == ["n1", "n3", "n4"]
 
 
@@ -178,6 +192,7 @@ def test_nor_does_it_leave_other_data() -> None:
     cluster.lose("n2")
     down(cluster)
     cluster.scale((db,), 2, 3)
+    assert cluster.log.count("HandOverCopy") == 1
     assert (cluster.places(), reasons(cluster)) == (["n1", "n3", "-"], [TAKEN])
     cluster.scale((limited(2, db),), 3, 3)
     assert cluster.places() == ["n1", "n3", "n3"]
@@ -232,13 +247,112 @@ def test_removed_nodes_cost_nothing_when_a_replica_starts_beside_a_running_one()
     assert cost(200) < 2 * cost(1)
 
 
-def test_one_that_is_added_before_the_other_has_started_stays_with_its_copy() -> None:
-    cluster = without_n2(limited(1), nodes=4)
+@pytest.mark.parametrize("is_placed", [False, True])
+@pytest.mark.parametrize("services", KINDS)
+def test_it_can_be_added_before_the_other_has_started(
+    services: tuple[ServiceSpec, ...], *, is_placed: bool
+) -> None:
+    cluster = without_n2(*services, nodes=4)
     down(cluster)
     cluster.deaf.append("n3")
+    cluster.set_availability("n3", Availability.ACTIVE if is_placed else Availability.DRAINING)
     for replicas in (2, 3):
-        cluster.apply_app(replace(limited(1), replicas=replicas))
+        cluster.apply_app(*(replace(one, replicas=replicas) for one in services))
         cluster.run(2)
     cluster.deaf.clear()
-    cluster.run(40, 2_000)
+    cluster.set_availability("n3", Availability.ACTIVE)
+    cluster.run(2)
     assert cluster.places() == ["n1", "n3", "-"]
+    cluster.run(70, 10_000)
+    assert cluster.places() == ["n1", "n3", "n4"]
+
+
+def just_taken(*services: ServiceSpec) -> Cluster:
+    cluster = without_n2(*services, nodes=4)
+    down(cluster)
+    cluster.scale(services, 2)
+    cluster.apply_app(*(replace(one, replicas=3) for one in services))
+    return cluster
+
+
+@pytest.mark.parametrize("services", [(DB,), (DB, BACKUP)])
+def test_it_waits_while_the_other_fails_after_each_start(services: tuple[ServiceSpec, ...]) -> None:
+    def crashes(task: Task) -> Report | None:
+        return failed(task) if task.replica.name == "db/2" and task.ready else None
+
+    cluster = just_taken(*services)
+    cluster.behaviour = crashes
+    cluster.run(200, 10_000)
+    assert {task.node for task in cluster.state.tasks.values()} == {"n1", "n3", None}
+
+
+def test_it_then_follows_a_copy_that_a_person_has_moved() -> None:
+    cluster = History(nodes=5, is_strict=True)
+    cluster.scale((DB,), 3)
+    cluster.lose("n2")
+    down(cluster)
+    cluster.scale((DB,), 2, 3, 1)
+    cluster.creators["n5"] = cluster.creators.pop("n3")
+    facts = cluster.state.nodes[NodeName("n5")].facts
+    cluster.do(RegisterNode(facts=replace(facts, volumes=("default.shop.data",))))
+    cluster.scale((DB,), 3, 3)
+    assert (cluster.places(), cluster.faults) == (["n1", "n3", "n5"], set())
+
+
+def test_a_new_leader_watches_the_other_itself() -> None:
+    cluster = just_taken(DB)
+    cluster.leading_since = cluster.now
+    cluster.run(50, 10_000)
+    assert cluster.places() == ["n1", "n3", "-"]
+    cluster.run(10, 10_000)
+    assert cluster.places() == ["n1", "n3", "n4"]
+
+
+def test_the_time_in_which_its_node_is_silent_does_not_count() -> None:
+    cluster = just_taken(DB)
+    cluster.run(16, 2_000)
+    cluster.silent.append("n3")
+    cluster.run(12, 2_000)
+    assert cluster.places() == ["n1", "n3", "-"]
+
+
+def test_a_hand_over_that_a_crash_has_overtaken_changes_nothing() -> None:
+    cluster = just_taken(DB)
+    task = newest(cluster, "db/2")
+    cluster.do(ReportTasks(node=NodeName("n3"), reports=(failed(task),)))
+    assert cluster.do(HandOverCopy(task=task.id, ready_since=cluster.now)) == Applied(changed=False)
+
+
+def test_a_setup_step_does_not_wait_for_the_service_that_waits_for_it() -> None:
+    setup = replace(BACKUP, restart=replace(DB.restart, condition=RestartCondition.NONE))
+    db = replace(DB, depends_on=(Dependency(service="backup", condition=Condition.COMPLETED),))
+    cluster = Cluster(nodes=4)
+    cluster.behaviour = lambda task: completes(task) if task.replica.service == "backup" else None
+    cluster.scale((setup, db), 3)
+    cluster.lose("n2")
+    for replicas in (2, 3):
+        down(cluster)
+        cluster.scale((setup, db), replicas)
+    cluster.run(40, 10_000)
+    assert cluster.places() == ["n1", "n3", "n4"]
+
+
+def test_it_keeps_its_copy_from_a_sidecar_that_cannot_get_there() -> None:
+    db, side = WITH_SIDECAR
+    services = (db, replace(side, depends_on=(Dependency(service="db"),)))
+    cluster = without_n2(*services, nodes=4)
+    down(cluster)
+    cluster.scale(services, 2, 3)
+    assert [cluster.where(f"side/{number}") for number in (1, 2, 3)] == [["n1"], ["n4"], ["n3"]]
+
+
+def test_it_also_waits_under_a_new_name() -> None:
+    cluster = adopted(DB, nodes=3)
+    cluster.scale((replace(DB, name="pg"),), 3)
+    assert [cluster.where(f"pg/{number}") for number in (1, 2, 3)] == [["n1"], ["n3"], ["-"]]
+
+
+@pytest.mark.parametrize("seed", [37, 54, 117, 193, 269, 294, *blocks(200, tested=4)])
+def test_no_replica_shares_or_leaves_its_data_in_a_random_history(seed: int) -> None:
+    cluster = history(seed)
+    assert cluster.faults == set(), "\n".join(cluster.steps)

@@ -26,6 +26,7 @@ from controlplane.state.own_commands import (
     CorrectTimes,
     EndTrial,
     GiveBlocks,
+    HandOverCopy,
     MarkAnswered,
     MarkWorkers,
     NameCluster,
@@ -37,7 +38,7 @@ from controlplane.state.own_commands import (
     SetRules,
 )
 from orb.errors import StorageDamaged
-from orb.ids import NodeName
+from orb.ids import NodeName, TaskId
 from tests.factories import NOW, a_service_key
 from tests.state.samples import (
     the_answers,
@@ -80,6 +81,7 @@ THE_COMMANDS_OF_TRIALS = (EndTrial(service=a_service_key(), release=2, failure="
 THE_COMMANDS_OF_RENAMES = (
     RemovePredecessors(app=a_service_key().owner, release=2, names=("web",)),
 )
+THE_COMMANDS_OF_COPIES = (HandOverCopy(task=TaskId(7), ready_since=NOW),)
 THE_COMMANDS_OF_WORKERS = (MarkWorkers(services=(a_service_key(), a_service_key("queue"))),)
 
 
@@ -97,6 +99,7 @@ def test_the_samples_hold_every_kind_of_command() -> None:
         *THE_COMMANDS_OF_RECOVERIES,
         *THE_COMMANDS_OF_USERS,
         *THE_COMMANDS_OF_NODE_NAMES,
+        *THE_COMMANDS_OF_COPIES,
         *THE_COMMANDS_OF_WORKERS,
         *THE_COMMANDS_OF_RENAMES,
         *THE_COMMANDS_OF_ANSWERS,
@@ -182,6 +185,12 @@ def test_entries_about_recoveries_are_read_for_ever(rewrite: bool) -> None:  # n
 def test_entries_about_workers_are_read_for_ever(rewrite: bool) -> None:  # noqa: FBT001 - a fixture
     entries = [Entry(command=command, now=NOW) for command in THE_COMMANDS_OF_WORKERS]
     text = golden("entries-workers.v1.hex", lines([*map(encode_entry, entries)]), rewrite=rewrite)
+    assert [decode_entry(bytes.fromhex(line)) for line in text.splitlines()] == entries
+
+
+def test_entries_about_copies_are_read_for_ever(rewrite: bool) -> None:  # noqa: FBT001 - a fixture
+    entries = [Entry(command=command, now=NOW) for command in THE_COMMANDS_OF_COPIES]
+    text = golden("entries-copies.v1.hex", lines([*map(encode_entry, entries)]), rewrite=rewrite)
     assert [decode_entry(bytes.fromhex(line)) for line in text.splitlines()] == entries
 
 
