@@ -173,14 +173,15 @@ def hear(engine: Slow, data: Path, container: str, signal: int, after_s: int) ->
     return second
 
 
-def test_a_stop_from_outside_is_not_cut_short(tmp_path: Path) -> None:
+@pytest.mark.parametrize("note", [True, False], ids=["running", "failed start"])
+def test_a_stop_from_outside_is_not_cut_short(tmp_path: Path, *, note: bool) -> None:
     engine = Slow()
     engine.ends_at = 45
     containers = hear(engine, tmp_path, "task", 2, 5)
 
     async def main() -> None:
         with pytest.raises(RuntimeFailure) as caught:
-            await containers.stop(TASK, "SIGINT", Millis(1_000))
+            await containers.stop(TASK, "SIGINT", Millis(1_000), note=note)
         assert (str(caught.value), caught.value.temporary) == (WAITING.format("task"), True)
         await containers.stop(TASK, "SIGINT", Millis(1_000))
 
@@ -221,3 +222,16 @@ def test_the_signal_of_the_agent_is_not_one_from_outside(tmp_path: Path) -> None
     containers.note_signal("task", 2, Millis((STARTED_S + 5) * 1_000))
 
     assert list((tmp_path / NOTES).iterdir()) == [tmp_path / NOTES / "1"]
+
+
+def test_further_signals_do_not_prolong_the_wait(tmp_path: Path) -> None:
+    engine = Slow()
+    containers = hear(engine, tmp_path, "task", 2, 5)
+    with pytest.raises(RuntimeFailure):
+        run(containers.stop(TASK, "SIGINT", GRACE_MS))
+    os.utime(tmp_path / NOTES / "1.2", (0, 0))
+
+    containers.note_signal("task", 2, Millis((STARTED_S + 700) * 1_000))
+    run(containers.stop(TASK, "SIGINT", GRACE_MS))
+
+    assert engine.done == [*FIRST, (60, "SIGKILL")]

@@ -66,7 +66,8 @@ class TaskContainers:
         self._stops: dict[TaskId, asyncio.Task[None]] = {}
         """The stops that are under way."""
         self._signalled: set[TaskId] = set()
-        """The tasks whose signals may come from this agent."""
+        """The tasks whose stop has begun. Further signals may come from this agent, and those of
+        others must not put the stop off for ever."""
 
     def know(self, task: TaskId, identity: str) -> None:
         """Record the container of a task."""
@@ -160,10 +161,10 @@ class TaskContainers:
             return
         if found["State"] != "created" or await has_late_start(self._engine, found):
             signal = signal or await own_signal(self._engine, self._images, found)
-            sent = SentSignal(book, task)
-            if await outlives_them(self._engine, found["Id"], signal, grace_ms, sent):
-                self._signalled.add(task)
-                await stop(self._engine, found, signal, grace_ms, sent)
+            self._signalled.add(task)
+            earlier = SentSignal(self._book, task)
+            if await outlives_them(self._engine, found["Id"], signal, grace_ms, earlier):
+                await stop(self._engine, found, signal, grace_ms, SentSignal(book, task))
 
     def _end_stop(self, task: TaskId) -> None:
         if not (stopping := self._stops.pop(task)).cancelled():
