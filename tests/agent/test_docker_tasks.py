@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import datetime as dt
 import socket
 from collections.abc import Callable, Mapping
 from dataclasses import replace
@@ -28,6 +29,7 @@ from agent.runtime.containers.images import Images
 from agent.runtime.containers.observed import with_cause
 from agent.runtime.containers.runtime import DockerRuntime
 from agent.runtime.containers.tasks import TaskContainers
+from orb.clock import SystemClock
 from orb.ids import Millis, TaskId
 from orb.spec import ContainerSpec, TaskSpec
 from tests.agent.builders import an_assignment
@@ -148,10 +150,31 @@ def test_a_copy_that_ignores_its_signal_is_killed() -> None:
     run(main())
 
 
+def test_a_copy_that_was_just_starting_gets_its_signal_again() -> None:
+    class Starting(Listing):
+        def inspect(self, _: str) -> Any:
+            now = dt.datetime.fromtimestamp(SystemClock().now() / 1_000, dt.UTC)
+            return {"Config": {"StopTimeout": 15}, "State": {"StartedAt": f"{now:%FT%T}Z"}}
+
+        async def change(self, _: Callable[..., Any], *given: Any, **__: Any) -> Any:
+            self.killed.append((f"{asyncio.get_running_loop().time():.0f} s", given[1]))
+
+    async def main() -> None:
+        engine = Starting(listed("copy", 20), listed("task", 10))
+        containers = TaskContainers(engine, OWNER, Images(engine))
+        for _ in range(5):
+            await containers.all()
+            await asyncio.sleep(4)
+        assert engine.killed == [("0 s", "SIGINT"), ("8 s", "SIGINT"), ("16 s", "SIGKILL")]
+
+    run(main())
+
+
 def test_a_copy_gets_the_signal_of_its_task_once_and_its_grace_period() -> None:
     class Saving(Listing):
         def inspect(self, _: str) -> Any:
-            return {"Config": {"StopSignal": "SIGQUIT", "StopTimeout": 60}}
+            config = {"StopSignal": "SIGQUIT", "StopTimeout": 60}
+            return {"Config": config, "State": {"StartedAt": "2020-01-01T00:00:00Z"}}
 
         async def change(self, _: Callable[..., Any], *given: Any, **__: Any) -> Any:
             await asyncio.sleep(0)
