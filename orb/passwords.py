@@ -56,7 +56,7 @@ _FORMS: Final = (
     ("@", r"(://[^\s/:]*+:)[^\s/?,\"']+(?=@)"),  # with `@` in the user or the password
     ("@", r"(?<!\S)([^\s:]*+:)(?!//)\S+(?=@(?:tcp[46]?|unix)?\()"),  # MySQL's driver for Go
     (_IN_NAMES, rf'(?i)("{_SO_NAMED}" ?: ?")(?:(?!{_CUT})[^"\\]|\\.)++'),
-    ("…", rf"(://[^\s/:@\[]*+:)[^\s/@…]++{_CUT}"),  # without its `@`; it may be a port
+    ("…", rf"(://[^\s/:\[]*+:)[^\s/@…]++{_CUT}"),  # without its `@`; it may be a port
 )
 """Text before a password in commands, connection strings, SQL, JSON and HTTP headers. A pattern is
 tried only if the text has one of the words before it: looking for those is much faster."""

@@ -50,6 +50,7 @@ def test_a_password_is_hidden_whatever_it_resembles(form: str, password: str) ->
     "command",
     [
         "celery -b redis://me:ZZZZZZ@db:6379/0",
+        "mail smtp://me@example.com:ZZZZZZ@relay",
         'redis-server --requirepass "ZZZ ZZZ"',
         "PGPASSWORD='ZZZZZZ' psql",
         "curl -u 'me:ZZZZZZ' x",
