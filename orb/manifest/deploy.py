@@ -109,7 +109,7 @@ def read_restart(
         written = deploy["restart_policy"]
         policy = _restart_policy(written.node, usual, context)
         if "restart" in service:
-            _warn_of_ignored_restart(name, service["restart"], policy.condition, context)
+            _warn_of_ignored_restart(name, service["restart"], policy, context)
     elif names_restart(service):
         written = service["restart"]
         policy = _restart(written.node, usual, context)
@@ -127,19 +127,25 @@ def read_restart(
 
 
 def _warn_of_ignored_restart(
-    name: str, restart: Entry, applies: RestartCondition, context: Context
+    name: str, restart: Entry, policy: RestartPolicy, context: Context
 ) -> None:
     """All services often share one `deploy`, also a migration that must run only once."""
-    word = word_of(restart.node).partition(":")[0]
-    meant = CONDITIONS.get("no" if word == "false" else word, applies)
-    if meant is not applies:
+    word, _, attempts = word_of(restart.node).partition(":")
+    attempts = attempts.lstrip("0")
+    meant = CONDITIONS.get("no" if word == "false" else word, policy.condition)
+    if meant is not policy.condition:
         names = {condition: text for text, condition in reversed(CONDITIONS.items())}
-        context.problems.warn(
-            restart.key_place,
-            f"`restart` has no effect on {name}: `deploy.restart_policy` applies, with the "
-            f"condition `{names[applies]}`",
-            f"Write `condition: {names[meant]}` there, or remove one of them.",
-        )
+        applies, wanted = f"the condition `{names[policy.condition]}`", f"condition: {names[meant]}"
+    elif attempts.isdecimal() and attempts != str(policy.attempts_max):
+        applies = f"the limit {policy.attempts_max}" if policy.attempts_max else "no limit"
+        wanted = f"max_attempts: {attempts}"
+    else:
+        return
+    context.problems.warn(
+        restart.key_place,
+        f"`restart` has no effect on {name}: `deploy.restart_policy` applies, with {applies}",
+        f"Write `{wanted}` there, or remove one of them.",
+    )
 
 
 def _restart(node: Node, usual: RestartCondition, context: Context) -> RestartPolicy:

@@ -33,6 +33,17 @@ def test_a_restart_that_the_policy_overrides(
     ]
 
 
+@pytest.mark.parametrize(("more", "limit"), [("", "no limit"), ("max_attempts: 5", "the limit 5")])
+def test_a_limit_that_the_policy_overrides(tmp_path: Path, more: str, limit: str) -> None:
+    policy = f"restart_policy: {{condition: on-failure, {more}}}"
+    assert warnings(tmp_path, f"restart: 'on-failure:3', deploy: {{{policy}}}") == [
+        (
+            f"`restart` has no effect on seed: `deploy.restart_policy` applies, with {limit}",
+            "Write `max_attempts: 3` there, or remove one of them.",
+        )
+    ]
+
+
 @pytest.mark.parametrize("value", ['"n1"', "n1,n2", "n1 n2", "db*", "n1|n2"])
 def test_an_exclusion_that_is_read_as_one_name(tmp_path: Path, value: str) -> None:
     text = f"'node.name != {value}'"
@@ -49,6 +60,11 @@ def test_an_exclusion_that_is_read_as_one_name(tmp_path: Path, value: str) -> No
     [
         "restart: unless-stopped, deploy: {restart_policy: {delay: 5s}}",
         "restart: '', deploy: {restart_policy: {condition: none}}",
+        (
+            "restart: 'on-failure:03', deploy: {restart_policy: "
+            "{condition: on-failure, max_attempts: 3}}"
+        ),
+        "restart: on-failure, deploy: {restart_policy: {condition: on-failure, max_attempts: 3}}",
         "restart: always, pre_start: [{command: migrate}]",
         "deploy: {placement: {constraints: [node.name != n1, node.labels.city != New York]}}",
         "deploy: {placement: {constraints: ['node.name in n1, n2', 'node.name =~ n.*']}}",
