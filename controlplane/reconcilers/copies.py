@@ -21,7 +21,7 @@ def copies(survey: Survey) -> Iterator[HandOverCopy]:
     state, view = survey.state, survey.view
     for node, task in _possible_takers(state) if state.taken_on else ():
         since = Millis(min(survey.now, view.heard.get(node, 0)) - HAND_OVER_AFTER_MS)
-        if view.leading_since <= since and taken_copies.is_due(state, task, since):
+        if view.watching_since <= since and taken_copies.is_due(state, task, since):
             yield HandOverCopy(task=task.id, ready_since=since)
 
 

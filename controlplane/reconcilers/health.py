@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from enum import StrEnum
 from typing import Final
 
+from controlplane.reconcilers.copies import HAND_OVER_AFTER_MS
 from controlplane.reconcilers.deadlines import allowed_ms
 from controlplane.reconcilers.delay_reasons import awaited_stop, stuck_at
 from controlplane.reconcilers.fitting import allowed_nodes, finds_node
@@ -12,6 +13,7 @@ from controlplane.reconcilers.replica_tasks import Place, is_over
 from controlplane.reconcilers.steps import newest_ready, settling_ms, size
 from controlplane.reconcilers.survey import Survey
 from controlplane.scheduler.preempt import why_displaced
+from controlplane.state import colocation, taken_copies
 from controlplane.state.kept_databases import is_kept, why_kept
 from controlplane.state.last_tasks import is_good_end
 from controlplane.state.shares import is_in_steps
@@ -101,11 +103,19 @@ def _reasons(survey: Survey, place: Place) -> Iterator[str]:
     for task in place.wanted:
         age = survey.waited_ms(task.since)
         if task.state is TaskState.NEW:
-            if age > FINDS_NODE_MS and not _is_about_to_get_room(survey, place):
+            if age > _finds_node_ms(survey, task) and not _is_about_to_get_room(survey, place):
                 before = why_displaced(survey.state, place.replica.key)
                 yield f"no node takes {name}{f': {before}' if before else ''}"
         elif not task.ready and age > allowed_ms(place.service):
             yield f"{name} does not become ready{f': {task.message}' if task.message else ''}"
+
+
+def _finds_node_ms(survey: Survey, task: Task) -> int:
+    """A replica whose copy another one has taken must first wait for the hand-over."""
+    state, key = survey.state, task.replica
+    unit = (key, *colocation.group(state, key)) if state.taken_on else ()
+    is_taken = any(taken_copies.node_of(state, one) for one in unit)
+    return FINDS_NODE_MS + (HAND_OVER_AFTER_MS if is_taken else 0)
 
 
 def _is_overdue(survey: Survey, task: Task) -> bool:

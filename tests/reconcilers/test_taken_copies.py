@@ -4,6 +4,8 @@ from dataclasses import replace
 
 import pytest
 
+from controlplane.reconcilers import decide
+from controlplane.reconcilers.health import Health
 from controlplane.scheduler import schedule
 from controlplane.state.commands import (
     Applied,
@@ -17,7 +19,8 @@ from controlplane.state.own_commands import HandOverCopy
 from controlplane.state.records import Use
 from controlplane.state.rows import RemovedNode
 from controlplane.state.tables import Task
-from orb.ids import NodeName
+from controlplane.state.view import View
+from orb.ids import Millis, NodeName
 from orb.lifecycle import Availability, TaskState
 from orb.spec import Condition, Dependency, Mode, Mount, MountKind, RestartCondition, ServiceSpec
 from orb.work import Report
@@ -26,6 +29,7 @@ from tests.reconcilers.copy_histories import History, history
 from tests.reconcilers.settling import failed
 from tests.reconcilers.test_cost_of_renames import calls
 from tests.reconcilers.test_down_in_pause import SHOP
+from tests.reconcilers.test_health import health
 from tests.reconcilers.test_joiners import breaks, newest
 from tests.reconcilers.test_sibling_volumes import (
     BACKUP,
@@ -306,6 +310,26 @@ def test_a_new_leader_watches_the_other_itself() -> None:
     assert cluster.places() == ["n1", "n3", "-"]
     cluster.run(10, 10_000)
     assert cluster.places() == ["n1", "n3", "n4"]
+
+
+def test_short_stalls_of_the_leader_do_not_prevent_the_hand_over() -> None:
+    cluster = just_taken(DB)
+    now = Millis(cluster.now + 60_000)
+    heard = dict.fromkeys(cluster.state.nodes, now)
+    view = View(state=cluster.state, heard=heard, leading_since=now, watching_since=cluster.now)
+    due = [one for one in decide(view, now) if isinstance(one, HandOverCopy)]
+    assert due == [HandOverCopy(task=newest(cluster, "db/2").id, ready_since=cluster.now)]
+
+
+@pytest.mark.parametrize("services", [(DB,), WITH_SIDECAR])
+def test_it_is_not_failing_in_that_minute(services: tuple[ServiceSpec, ...]) -> None:
+    cluster = just_taken(*services)
+    cluster.leading_since = cluster.now
+    cluster.run(50, 10_000)
+    assert health(cluster, "db") == (Health.STARTING, "")
+    cluster.set_availability("n4", Availability.DRAINING)
+    cluster.run(60, 10_000)
+    assert health(cluster, "db") == (Health.FAILING, "no node takes db/3")
 
 
 def test_the_time_in_which_its_node_is_silent_does_not_count() -> None:
