@@ -55,7 +55,8 @@ def joins_braked(survey: Survey, task: Task) -> bool:
 def without_brake(survey: Survey, release: Release, last: Millis) -> Millis:
     """The time of the *last* progress, moved on by as long as the brake has held, at most to its
     end. Until then, only the silence of nodes that have returned counts, at most to the last
-    return. So a node that comes and goes delays the deadline, but does not prevent it."""
+    return. So a node that comes and goes delays the deadline, but does not prevent it. The result
+    is already shifted by what the clock has skipped."""
     total, until, since = release.braked_ms, release.braked_at, survey.state.brake_since
     if since is not None:
         held = survey.now - max(since, release.status_since)
@@ -66,6 +67,7 @@ def without_brake(survey: Survey, release: Release, last: Millis) -> Millis:
         else:  # it ends in this pass
             until = max(until, survey.now)
         total += held
+    last, until = map(survey.view.jumps.shifted, (last, until))
     return Millis(max(last, min(last + total, until)))
 
 

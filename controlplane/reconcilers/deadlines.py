@@ -51,7 +51,7 @@ def overdue(
     if not stuck:
         return None
     progress = (_last_progress(survey, service) for service in services)
-    last = survey.view.jumps.shifted(without_brake(survey, release, max([last, *progress])))
+    last = without_brake(survey, release, max([last, *progress]))
     working = [*late, *(one for one in services if _is_awaited_at_work(survey, one))]
     in_time = [service for service in working if survey.now - last <= allowed_ms(service)]
     databases = [one for one in late if _awaits_database(survey, release, one)]
@@ -64,7 +64,7 @@ def overdue(
 def _awaits_database(survey: Survey, release: Release, service: Service) -> bool:
     """Whether it waits for a kept database to stop, or has done so within its deadline."""
     ends = (without_brake(survey, release, at) for at in waited_until(survey, service))
-    return any(survey.waited_ms(at) <= allowed_ms(service) for at in ends)
+    return any(survey.now - at <= allowed_ms(service) for at in ends)
 
 
 def _excused(

@@ -52,8 +52,10 @@ def late_rollback(survey: Survey, release: Release, services: Sequence[Service])
 def _failures(
     survey: Survey, release: Release, services: Sequence[Service]
 ) -> Iterator[tuple[Service, Failure]]:
+    skipped_ms = survey.view.jumps.shifted(release.status_since) - release.status_since
     for service in services:
-        is_recent = has_ended_within(survey, release, allowed_ms(service) + RELAPSE_MS)
+        deadline_ms = allowed_ms(service) + skipped_ms  # as `overdue` counts it
+        is_recent = has_ended_within(survey, release, deadline_ms + RELAPSE_MS)
         if not is_recent or not _is_down_for_update(survey, service):
             continue
         places = survey.unsettled.get(service.key, ())

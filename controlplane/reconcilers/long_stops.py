@@ -62,7 +62,8 @@ def _ends(survey: Survey, tasks: Iterable[Task], last: Millis) -> Iterator[Milli
         if _is_slow(survey.state, task):
             most = survey.state.spec_of(task).container.stop_ms_max
             began = task.since if task.state is TaskState.STOPPING else last
-            yield task.since if task.ended else Millis(min(survey.now, began + most))
+            end = survey.view.jumps.shifted(began) + most
+            yield task.since if task.ended else Millis(min(survey.now, end))
 
 
 def _is_slow(state: State, task: Task) -> bool:

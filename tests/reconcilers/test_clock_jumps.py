@@ -11,7 +11,9 @@ from orb.spec import UpdateConfig
 from orb.traffic import RolloutSpec
 from orb.work import Report
 from tests.factories import NOW
-from tests.reconcilers.settling import failed
+from tests.reconcilers.settling import Toy, failed
+from tests.reconcilers.test_braked_releases import WITH_DATA, hanging
+from tests.reconcilers.test_slow_stops import updated
 from tests.reconcilers.test_steps import a_toy, web
 from tests.test_leader import play
 
@@ -51,6 +53,38 @@ def ending(name, jumps_s):
 @pytest.mark.parametrize("jumps_s", [{50: HOUR_S}, {50: 60, 100: HOUR_S}], ids=str)
 def test_skipped_time_shortens_no_wait(name, jumps_s):
     assert ending(name, jumps_s) == ending(name, {})
+
+
+def seconds_until_rollback(toy):
+    began = toy.now
+    while toy.release()[0] == 2 and toy.now < began + HOUR_S * 1_000:
+        toy.run(20, 20_000)
+    return (toy.now - began) // 1_000
+
+
+@pytest.mark.parametrize("moment", [0, 1, 2], ids=["before", "during", "after"])
+def test_a_jump_does_not_take_away_the_time_of_the_brake(moment):
+    def left_s(jump_s):
+        toy = Toy()
+        hanging(toy, replace(WITH_DATA, replicas=1))
+        for number, (silent, seconds) in enumerate((([], 10), (["n1", "n2"], 400), ([], 20))):
+            toy.silent = silent
+            toy.run(seconds, 10_000)
+            if number == moment:
+                toy.jump(jump_s)
+            toy.run(seconds, 10_000)
+        return seconds_until_rollback(toy)
+
+    assert 0 <= left_s(HOUR_S) - left_s(0) <= 40  # at most the time before the brake
+
+
+@pytest.mark.parametrize(("stop_s", "release"), [(1_500, 2), (86_400, 3)])
+def test_nor_that_of_a_long_grace_period(stop_s, release):
+    toy = updated(grace_s=1_800, stop_s=HOUR_S + stop_s)
+    toy.run(100, 20_000)
+    toy.jump(HOUR_S)
+    toy.run(2_500, 50_000)
+    assert toy.release()[0] == release
 
 
 def test_a_jump_that_is_corrected_costs_only_the_time_in_between():

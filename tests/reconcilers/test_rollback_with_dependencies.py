@@ -145,6 +145,19 @@ def test_a_client_that_fails_first_does_not_prevent_the_rollback(then, rules, en
     assert (shop.toy.release()[:2], shop.serving().get("db")) == (end, db)
 
 
+@pytest.mark.parametrize("jump_s", [700, 3_600])
+def test_nor_does_a_jump_of_the_clock(jump_s):
+    api = server("api::1", "1")
+    shop = Shop().apply(api, server("db:x:1", "1")).apply(api, server("db:x:1", "hangs"))
+    shop.broken = ("api", 3)
+    shop.toy.do(RestartServices(app=SHOP, services=("api",)))
+    shop.toy.run(100, 10_000)
+    shop.toy.jump(jump_s)
+    assert shop.toy.release()[:2] == (3, ReleaseStatus.FAILED)
+    shop.toy.run(900, 30_000)
+    assert shop.serving().get("db") == "1"
+
+
 def running(shop, name):
     tasks = (task for task in shop.toy.state.tasks.values() if task.wanted)
     return [shop.version(task) for task in tasks if task.replica.service == name]
