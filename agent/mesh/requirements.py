@@ -23,6 +23,12 @@ PACKAGES: Final = {
 
 FORWARDING: Final = "net/ipv4/ip_forward"
 """Docker with its nftables backend does not enable it."""
+HALF_CLOSED: Final = "net/netfilter/nf_conntrack_tcp_timeout_close_wait"
+"""The seconds of silence after which the kernel forgets a connection that one side has closed. A
+later answer does not get back the address of the service, and is lost."""
+HALF_CLOSED_DEFAULT: Final = "60"
+HALF_CLOSED_SECONDS: Final = "3600"
+"""As long as the proxy waits. Kubernetes sets the same value."""
 MODULE: Final = "br_netfilter"
 """Lets the firewall see packets between two containers of one network: it replaces the address of a
 service on the way there and restores it on the way back."""
@@ -68,6 +74,9 @@ async def have_settings(commands: Commands, system: Path = SYSTEM) -> None:
         for name in ON_ALL_BRIDGES:  # the module turns them on
             with contextlib.suppress(OSError):
                 (system / "net/bridge" / name).write_text("0")
+    with contextlib.suppress(OSError):  # other connections work without it
+        if (system / HALF_CLOSED).read_text().strip() == HALF_CLOSED_DEFAULT:
+            (system / HALF_CLOSED).write_text(HALF_CLOSED_SECONDS)
     path = system / FORWARDING
     try:
         if path.read_text().strip() != "1":

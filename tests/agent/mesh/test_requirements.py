@@ -47,3 +47,15 @@ def test_the_kernel_says_which_tables_it_has(tmp_path: Path) -> None:
     with machines(1, tmp_path) as [machine]:
         machine.run("nft", "add", "table", "ip", "orb_a")
         assert machine.run(*words) == "True False\n"
+
+
+@pytest.mark.parametrize(("before", "after"), [("60\n", "3600"), ("10\n", "10\n")])
+def test_half_closed_connections_last_unless_somebody_has_chosen_their_time(
+    tmp_path: Path, before: str, after: str
+) -> None:
+    seconds = tmp_path / "net/netfilter/nf_conntrack_tcp_timeout_close_wait"
+    for path, text in ((seconds, before), (tmp_path / "net/ipv4/ip_forward", "1\n")):
+        path.parent.mkdir(parents=True)
+        path.write_text(text)
+    asyncio.run(have_settings(Kernel(tmp_path), tmp_path))
+    assert seconds.read_text() == after
