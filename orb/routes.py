@@ -127,7 +127,8 @@ class Rule:
     strip: bool = False
     """*path* is removed before the request reaches the task."""
     awaits_certificate: bool = False
-    """The cluster has not obtained its certificate yet: nodes keep the one that the host had."""
+    """The cluster has not obtained its certificate yet: nodes keep the one that the host had. If
+    *certificate* is set, it is for staging, and they only keep one that browsers may trust."""
     detours: tuple[Detour, ...] = ()
     """The revisions that get these requests at another port than *target*."""
 

@@ -195,9 +195,13 @@ def _backend(name: str, route: Route, ports: Ports, machine: Machine) -> Backend
 def shown_by(rule: Rule, machine: Machine) -> str:
     """The digest of the certificate for a rule's host; empty: the host is served without TLS,
     because it has no certificate or none has arrived."""
+    former = machine.shown.get(rule.host, "")
+    names = machine.trusted_for.get(former, ())
+    if rule.awaits_certificate and any(map(names.__contains__, _covered_by(rule.host))):
+        return former
     if not _wants_tls(rule) or rule.certificate in machine.certificates:
         return rule.certificate
-    return machine.shown.get(rule.host, "")
+    return former
 
 
 def _wants_tls(rule: Rule) -> bool:

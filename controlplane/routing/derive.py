@@ -8,7 +8,7 @@ from fractions import Fraction
 from typing import Final
 
 from controlplane.routing.detours import Detours, detours_of
-from controlplane.routing.host_certificates import certificate_of
+from controlplane.routing.host_certificates import awaits_certificate, certificate_of
 from controlplane.routing.moved_entry_points import (
     EntryPoints,
     Kept,
@@ -325,7 +325,7 @@ def _rules_of(
                 else "",
                 sticky=one.sticky,
                 strip=one.strip,
-                awaits_certificate=one.tls == TLS_AUTO and not certificate,
+                awaits_certificate=awaits_certificate(state, one, certificate),
                 detours=detours.get(one.where, ()),
             )
 

@@ -3,7 +3,7 @@
 from controlplane.state import certificates
 from controlplane.state.former_revisions import app_spec_of
 from controlplane.state.tables import State
-from orb.certificates import is_trusted
+from orb.certificates import is_staging, is_trusted
 from orb.spec import AppSpec
 from orb.traffic import TLS_AUTO, TLS_OFF, Ingress
 
@@ -17,6 +17,13 @@ def certificate_of(state: State, spec: AppSpec | None, ingress: Ingress) -> str:
         return ""
     digests = {secret.name: secret.digest for secret in spec.secrets}
     return digests.get(ingress.tls, "")
+
+
+def awaits_certificate(state: State, ingress: Ingress, digest: str) -> bool:
+    """Whether the cluster has yet to obtain a certificate for visitors, given the present one."""
+    own = state.certificates.get(ingress.host)
+    is_trial = own is not None and own.digest == digest and is_staging(own.source)
+    return ingress.tls == TLS_AUTO and (not digest or is_trial)
 
 
 def _named_for(state: State, host: str) -> str:

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from agent.network.layout import Machine, shown_by
 from controlplane.dispatcher.routes import Routes
 from controlplane.state.commands import ApplyApp
 from controlplane.state.own_commands import PutAccount, SetIssuer
@@ -28,6 +29,7 @@ from tests.factories import NOW
 from tests.reconcilers.test_certificates import marks
 
 ALL = "*.example.com"
+STAGING = "https://acme-staging.example.com/directory"
 API = Ingress(host=HOST, path="/api", port=80)
 
 
@@ -90,3 +92,31 @@ def test_a_host_follows_the_secret_of_a_path_that_waits_for_its_first_task() -> 
         do(state, *marks(state, NOW))
         routes.catch_up()
         assert [(one.certificate, one.challenge) for one in routes.of[WEB].rules] == [expected]
+
+
+@pytest.mark.parametrize(
+    ("source", "trusted_for", "stays"),
+    [
+        (STAGING, (HOST,), True),
+        (STAGING, (ALL,), True),
+        (STAGING, ("other.example.com",), False),
+        (STAGING, (), False),
+        (DIRECTORY, (HOST,), False),
+        (OWN, (HOST,), False),
+    ],
+)
+def test_staging_replaces_no_certificate_that_browsers_trust(
+    source: str, trusted_for: tuple[str, ...], *, stays: bool
+) -> None:
+    routes = Routes(do(a_state(shop(API)), replace(had(), source=source)))
+    routes.catch_up()
+    former, new = "f" * 64, digest_of(PAIR)
+    machine = Machine(
+        addresses=(),
+        certificates=frozenset({former, new}),
+        shown={HOST: former},
+        trusted_for={former: trusted_for},
+    )
+    (rule,) = routes.of[WEB].rules
+    assert shown_by(rule, machine) == (former if stays else new)
+    assert shown_by(rule, replace(machine, shown={})) == new
