@@ -16,6 +16,8 @@ ENTRANCE_HTTP: Final = "entrance.http"
 ENTRANCE_HTTPS: Final = "entrance.https"
 NOBODY: Final = "nobody"
 """A placeholder server that each backend uses while it has no other."""
+POOL_BEFORE_3: Final = "sni"
+"""The `pool` of a layout for HAProxy 2."""
 CHECK_EVERY_MS_MIN: Final = 2_000
 CHECKS_PER_SECOND_MAX: Final = 200
 """Health checks of targets per second; with more targets, each is checked less often."""
@@ -224,7 +226,7 @@ def pool_word(found: str) -> str:
     version = found.partition(" ")[2].partition(".")[0]
     if not found.startswith("haproxy") or not version.isdigit():
         return ""
-    return "sni" if int(version) < 3 else "pool-conn-name"
+    return POOL_BEFORE_3 if int(version) < 3 else "pool-conn-name"
 
 
 def task_of(server: str) -> TaskId:

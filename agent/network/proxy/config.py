@@ -5,10 +5,16 @@ from dataclasses import dataclass
 from typing import Final
 
 from agent.network.layout import IN_END, Backend, Frontend, Kind, Layout, Place
-from agent.network.parts import NOBODY
+from agent.network.parts import NOBODY, POOL_BEFORE_3
 from agent.network.proxy import entrance as entering
 from agent.network.proxy import forwarded_headers as forwarded
-from agent.network.proxy import grpc_calls, half_closed, late_requests, open_requests
+from agent.network.proxy import (
+    dropped_requests,
+    grpc_calls,
+    half_closed,
+    late_requests,
+    open_requests,
+)
 from agent.network.proxy import held_requests as hold
 from agent.network.proxy import protocol_detection as sniffing
 from agent.network.proxy import sticky_sessions as sticky
@@ -335,6 +341,8 @@ def _backend(backend: Backend, layout: Layout, setting: Setting) -> Iterator[str
         yield open_requests.reuse_rule(backend.name)
         if backend.has_calls:
             yield _WITHOUT_CONNECTION
+        elif setting.can_hold and layout.pool == POOL_BEFORE_3:
+            yield from dropped_requests.rules(HTTP_IDLE_MS)
         yield "    http-request track-sc0 base32"
         yield "    http-request disable-l7-retry if { sc0_http_fail_rate gt 0 }"
         if backend.is_sticky:

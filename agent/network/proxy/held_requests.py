@@ -18,6 +18,7 @@ from typing import Final
 
 from agent.network.layout import Layout, service_of
 from agent.network.parts import NOBODY, Backend
+from agent.network.proxy import dropped_requests
 from agent.network.proxy.lists import Listed, listed
 from orb.ids import ServiceKey
 
@@ -80,8 +81,8 @@ end, 0)
 
 
 def program(limits: Limits) -> Listed:
-    """The Lua program, which also detects clients that have closed their sending side."""
-    return listed("hold", (_program(limits) + HAS_CLOSED).splitlines())
+    """The Lua program, which also detects half-closed clients and dropped requests."""
+    return listed("hold", (_program(limits) + HAS_CLOSED + dropped_requests.ACTION).splitlines())
 
 
 def _program(limits: Limits) -> str:

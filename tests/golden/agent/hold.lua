@@ -64,3 +64,14 @@ core.register_action("settle", { "tcp-req" }, function(txn)
     core.msleep(5)
   end
 end, 0)
+
+core.register_action("dropped", { "tcp-res" }, function(txn)
+  if txn.req:may_recv() and not txn.res:may_recv() then
+    txn:done({
+      status = 502,
+      reason = "Bad Gateway",
+      headers = { ["content-type"] = { "text/plain" } },
+      body = "The service has given no valid answer.\n",
+    })
+  end
+end, 0)
