@@ -6,8 +6,6 @@ from typing import Final
 
 from agent.network.layout import IN_END, Backend, Frontend, Kind, Layout, Place
 from agent.network.parts import NOBODY, POOL_BEFORE_3
-from agent.network.proxy import entrance as entering
-from agent.network.proxy import forwarded_headers as forwarded
 from agent.network.proxy import (
     dropped_requests,
     grpc_calls,
@@ -15,6 +13,8 @@ from agent.network.proxy import (
     late_requests,
     open_requests,
 )
+from agent.network.proxy import entrance as entering
+from agent.network.proxy import forwarded_headers as forwarded
 from agent.network.proxy import held_requests as hold
 from agent.network.proxy import protocol_detection as sniffing
 from agent.network.proxy import sticky_sessions as sticky
@@ -246,11 +246,12 @@ def _frontend(frontend: Frontend, layout: Layout, setting: Setting) -> Iterator[
     yield f"frontend {frontend.name}"
     yield from _binds(frontend.binds, "")
     yield from _who_asks(setting, layout.network)
+    if frontend.kind in {Kind.TCP, Kind.SNIFFED}:
+        # Some clients close their sending side and wait for a long answer, and some servers for
+        # an upload. HAProxy ends both after this time.
+        yield f"    timeout client-fin {HTTP_IDLE_MS}"
     match frontend.kind:
         case Kind.TCP:
-            # Some clients close their sending side and wait for a long answer. HAProxy ends them
-            # after this time too.
-            yield f"    timeout client-fin {HTTP_IDLE_MS}"
             yield f"    default_backend {frontend.tcp}"
         case Kind.CALLS:
             yield "    mode http"

@@ -364,3 +364,10 @@ def test_a_port_that_has_answered_by_http_waits_for_late_requests() -> None:
         layout = layout_of(table, replace(WITH_NETWORK, spoken=frozenset(spoken)))
         assert [one.kind for one in layout.frontends] == [kind]
         assert spoken_in(config_text(layout, setting)) == spoken
+
+
+def test_half_closed_connections_have_an_hour_at_a_port_of_an_unknown_protocol() -> None:
+    table = a_table(a_route("backup", listens=[Listen(target=9999, published=9999)]))
+    text = config_text(layout_of(table, PLAIN), Setting(connections_max=1_000))
+    (section,) = (one for one in text.split("\n\n") if one.startswith("frontend default."))
+    assert "    timeout client-fin 3600000" in section.splitlines()
