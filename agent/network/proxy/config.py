@@ -246,12 +246,11 @@ def _frontend(frontend: Frontend, layout: Layout, setting: Setting) -> Iterator[
     yield f"frontend {frontend.name}"
     yield from _binds(frontend.binds, "")
     yield from _who_asks(setting, layout.network)
-    if frontend.kind in {Kind.TCP, Kind.SNIFFED}:
-        # Some clients close their sending side and wait for a long answer, and some servers for
-        # an upload. HAProxy ends both after this time.
-        yield f"    timeout client-fin {HTTP_IDLE_MS}"
     match frontend.kind:
         case Kind.TCP:
+            # Some clients close their sending side and wait for a long answer. HAProxy ends them
+            # after this time too.
+            yield f"    timeout client-fin {HTTP_IDLE_MS}"
             yield f"    default_backend {frontend.tcp}"
         case Kind.CALLS:
             yield "    mode http"

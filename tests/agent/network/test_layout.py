@@ -366,8 +366,8 @@ def test_a_port_that_has_answered_by_http_waits_for_late_requests() -> None:
         assert spoken_in(config_text(layout, setting)) == spoken
 
 
-def test_half_closed_connections_have_an_hour_at_a_port_of_an_unknown_protocol() -> None:
-    table = a_table(a_route("backup", listens=[Listen(target=9999, published=9999)]))
-    text = config_text(layout_of(table, PLAIN), Setting(connections_max=1_000))
-    (section,) = (one for one in text.split("\n\n") if one.startswith("frontend default."))
-    assert "    timeout client-fin 3600000" in section.splitlines()
+def test_connections_that_a_task_has_closed_end_soon_at_a_port_of_an_unknown_protocol() -> None:
+    """They look like half-closed ones, and would use up the connections of the whole node."""
+    table = a_table(a_route("site", listens=[Listen(target=8443, published=8443)]))
+    lines = config_text(layout_of(table, PLAIN), Setting(connections_max=1_000)).splitlines()
+    assert [one for one in lines if "client-fin" in one] == ["    timeout client-fin 30s"]
