@@ -89,6 +89,8 @@ class Ties:
     search for each of them again would take hours."""
     _related: dict[str, tuple[str, ...]] = field(default_factory=dict, repr=False, compare=False)
     """The same for services."""
+    outgoing: frozenset[str] = frozenset()
+    """The services that a release removes. They lead no further replicas to their data."""
 
     def __contains__(self, service: str) -> bool:
         return service in self.counts
@@ -117,7 +119,10 @@ class Ties:
         service, number = one
         for other in self.shares.get(service, ()):
             least = min(self.counts[service], self.counts[other])
-            if least:
+            fewer = min(service, other, key=self.counts.__getitem__)
+            if fewer in self.outgoing and self.counts[service] != self.counts[other]:
+                yield from [(other, number)] if number <= least else ()
+            elif least:
                 first = (number - 1) % least + 1
                 numbers = range(first, self.counts[other] + 1, least)
                 yield from ((other, each) for each in numbers)
@@ -181,7 +186,9 @@ def _closure(start: Named, near: Callable[[Named], Iterable[Named]]) -> tuple[Na
     return tuple(sorted(found))
 
 
-def ties_of(services: Iterable[ServiceSpec], *, disks: bool = True) -> Ties | None:
+def ties_of(
+    services: Iterable[ServiceSpec], *, disks: bool = True, outgoing: Iterable[str] = ()
+) -> Ties | None:
     """The relations between these services of one app; None if there are none. *disks*: services
     that mount a disk of the node share it."""
     specs = {service.name: service for service in services}
@@ -199,6 +206,7 @@ def ties_of(services: Iterable[ServiceSpec], *, disks: bool = True) -> Ties | No
         followers={name: tuple(sorted(others)) for name, others in followers.items()},
         shares=shares,
         counts={name: 0 if specs[name].is_global else specs[name].replicas for name in tied},
+        outgoing=frozenset(outgoing),
     )
 
 

@@ -17,7 +17,8 @@ from orb.work import BoundPort
 ROUTES_GONE_MAX: Final = 10_000
 """Deleted services with a row in `routed_at`; beyond that, all such rows are dropped."""
 DISKS_RULES: Final = 3
-"""Since these rules, a volume on a disk (`type: ext4`) ties a replica to its node like a folder."""
+"""Since these rules, a volume on a disk (`type: ext4`) ties a replica to its node like a folder.
+Also, a service that is being removed leads no added replicas to its data."""
 
 K = TypeVar("K", bound=Hashable)
 V = TypeVar("V", bound=Hashable)
@@ -121,7 +122,9 @@ def tie(state: State, app: AppKey) -> None:
     """Update the ties between the services of an app, or drop them if it is gone."""
     names = state.services_of_app.get(app, ())
     specs = (state.services[ServiceKey(*app, name)].spec for name in names)
-    ties = ties_of(specs, disks=state.rules >= DISKS_RULES)
+    is_new = state.rules >= DISKS_RULES
+    outgoing = state.apps[app].outgoing if is_new and app in state.apps else ()
+    ties = ties_of(specs, disks=is_new, outgoing=outgoing)
     if ties is None:
         state.ties.pop(app, None)
     else:
