@@ -13,6 +13,7 @@ from statistics import median
 from typing import Final
 
 from controlplane.autoscale.load import START_S, Load, Metric, Workload
+from controlplane.autoscale.targets import cpu_target, memory_target
 from controlplane.metrics.backlog import Backlog, bounds_at
 from controlplane.metrics.latency import Latency
 from controlplane.metrics.proxy_counts import ProxyCount
@@ -332,7 +333,6 @@ def _take_usage(
         for task in tasks
         if task.ready_since is not None and now - task.ready_since > 2 * USAGE_MS
     ]
-    reserved = service.spec.task.reservations
     count = len({task.replica for task in serving})
     known = [task for task in serving if task.id in view.usage]
     cpu: dict[ReplicaKey, int] = {}
@@ -341,11 +341,11 @@ def _take_usage(
         key, used = task.replica, view.usage[task.id]
         cpu[key] = cpu.get(key, 0) + used.cpu_millis
         memory[key] = max(memory.get(key, 0), used.memory_bytes)
-    for metric, share, whole, amounts in (
-        (Metric.CPU, autoscale.cpu, reserved.milli_cpus, cpu.values()),
-        (Metric.MEMORY, autoscale.memory, reserved.memory_bytes, memory.values()),
+    for metric, target, amounts in (
+        (Metric.CPU, cpu_target(autoscale.cpu, service.spec.task), cpu.values()),
+        (Metric.MEMORY, memory_target(autoscale.memory, service.spec.task), memory.values()),
     ):
-        if share is None:
+        if target is None:
             continue
         if amounts:
             # Replicas that are about to go leave their work to the others, but not their memory.
@@ -353,7 +353,7 @@ def _take_usage(
             total = sum(amounts) / len(amounts) * counted
             chance = (total * _STEADY) ** 2
             # If the few ready replicas are overloaded, the load of the others is unknown.
-            hides = count < service.spec.replicas and total > share * whole * count
+            hides = count < service.spec.replicas and total > target * count
             is_whole = len(known) == len(serving) and not hides
             _add(workload, metric, now, (total, chance), autoscale, is_whole=is_whole)
         elif metric in workload.loads:

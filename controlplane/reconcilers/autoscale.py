@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from controlplane.autoscale.load import Metric, Workload
 from controlplane.autoscale.policy import Demand, Situation, decide
+from controlplane.autoscale.targets import cpu_target, memory_target
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.choices import CALLED, IDLE, ChooseReplicas
 from controlplane.state.homes import absent_numbers
@@ -107,11 +108,10 @@ def _useful(autoscale: Autoscale, workload: Workload, replicas: int) -> int:
 
 def _demands(service: Service, autoscale: Autoscale, workload: Workload) -> Sequence[Demand]:
     """The loads of the service, each with the target for one replica."""
-    reserved = service.spec.task.reservations
     targets = (
         (Metric.REQUESTS, autoscale.requests),
-        (Metric.CPU, _part(autoscale.cpu, reserved.milli_cpus)),
-        (Metric.MEMORY, _part(autoscale.memory, reserved.memory_bytes)),
+        (Metric.CPU, cpu_target(autoscale.cpu, service.spec.task)),
+        (Metric.MEMORY, memory_target(autoscale.memory, service.spec.task)),
         (Metric.LATENCY, None if autoscale.latency_ms is None else 1.0),
         (Metric.LAG, None if autoscale.lag is None else float(autoscale.lag.target)),
     )
@@ -120,7 +120,3 @@ def _demands(service: Service, autoscale: Autoscale, workload: Workload) -> Sequ
         for metric, target in targets
         if target
     ]
-
-
-def _part(share: float | None, reserved: int) -> float | None:
-    return None if share is None else share * reserved
