@@ -20,7 +20,7 @@ from controlplane.api.replicas import (
 )
 from controlplane.api.rollouts import why_service_stays
 from controlplane.api.services import service_view, services
-from controlplane.api.traffic import NO_PROXY, endpoint_views, without_proxy
+from controlplane.api.traffic import NO_PROXY, endpoint_views, kept_awake, without_proxy
 from controlplane.metrics.backlog import bounds_at
 from controlplane.reconcilers.dependencies import awaited
 from controlplane.scheduler import explain_task
@@ -184,6 +184,7 @@ def _of_service(look: Look, service: Service) -> Iterator[str]:
     if unknown := look.unknown_lags.get(service.key):
         yield unknown
     yield from scaling.of_sidecar(state, service)
+    yield from kept_awake(state, service)
     yield from without_proxy(state, service)
     yield from certificates.of_service(look, service)
     waiting = [

@@ -163,6 +163,15 @@ def without_proxy(state: State, service: Service) -> Iterator[str]:
         yield f"it does not answer on {listed(names)}: {NO_PROXY}"
 
 
+def kept_awake(state: State, service: Service) -> Iterator[str]:
+    """A note if the service keeps a replica because requests at some nodes could not start one."""
+    autoscale, nodes = service.spec.autoscale, state.nodes.values()
+    names = sorted(node.name for node in nodes if node.facts.proxy and not node.facts.can_hold)
+    if names and autoscale is not None and autoscale.may_be_none:
+        needs = "agent 0.2 and HAProxy with Lua"
+        yield f"one replica stays: starting on demand needs {needs} on {listed(names)}"
+
+
 def unanswered(state: State) -> Iterator[str]:
     """A note if no node has a proxy, so nothing that is published answers."""
     ready = [node for node in state.nodes.values() if node.status is NodeStatus.READY]

@@ -111,6 +111,8 @@ class Workload:
     most: int | None = None
     idle_since_s: float | None = None
     """Since when the service has had no requests; None if it has some or that is unknown."""
+    can_wake: bool = True
+    """Whether a request at any proxy would start the first replica."""
     useful: int | None = None
     """The number of replicas beyond which more would be idle; None if unknown."""
     p99_ms: int | None = None

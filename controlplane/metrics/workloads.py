@@ -174,6 +174,7 @@ class Workloads:
                 record.sampled_at = now
                 self.known[key] = record.workload
                 _sample(record, view, key, now, is_whole=are_heard)
+                record.workload.can_wake = can_call
                 if not can_call:
                     record.workload.idle_since_s = None
         for key in view.waiting:

@@ -77,6 +77,8 @@ def _situation(
     most = autoscale.most if workload.most is None else workload.most
     if not least and why_one_stays(service.spec, followers_of(survey.state, service)):
         least = 1
+    if not workload.can_wake:
+        least = max(1, least)
     # Limits that were evaluated before the newest release may exceed those that it allows.
     least, most = autoscale.bounded(least), autoscale.bounded(most)
     if survey.state.rules >= FEWER_THAN_MIN_RULES:
