@@ -193,6 +193,8 @@ VOLUMES: Final = (
     "return to them after an `undo`, a rename or `down`. This includes replicas that were scaled",
     "away at the time: when they return, their copy of a new shared volume is empty. But they wait",
     "rather than start with an empty copy of a volume that the other service had before.",
+    "Replicas that are added while a release removes that service may start empty on other nodes.",
+    "They keep those copies if a rollback restores it, and `status` does not say so.",
     "`apply` and `undo` warn if a volume that returns from another service is on too many nodes,",
     "or if a new service has data on several nodes or gets an older copy, and say what helps.",
     "",
