@@ -23,6 +23,7 @@ from controlplane.api.services import service_view, services
 from controlplane.api.traffic import NO_PROXY, endpoint_views, kept_awake, without_proxy
 from controlplane.metrics.backlog import bounds_at
 from controlplane.reconcilers.dependencies import awaited
+from controlplane.reconcilers.recovery_wait import most_after_recovery
 from controlplane.scheduler import explain_task
 from controlplane.state import scaling
 from controlplane.state.agent_versions import has_first_agent
@@ -181,6 +182,8 @@ def _of_service(look: Look, service: Service) -> Iterator[str]:
         least, most = bounds_at(autoscale, look.now)
         if (least, most) != (autoscale.least, autoscale.most):
             yield f"its `schedule` sets other limits now: {least} to {most} replicas"
+        if look.why_data_waits and most_after_recovery(state, service) == service.spec.replicas:
+            yield f"after the recovery, a further replica {look.why_data_waits}"
     if unknown := look.unknown_lags.get(service.key):
         yield unknown
     yield from scaling.of_sidecar(state, service)

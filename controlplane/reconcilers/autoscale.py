@@ -6,6 +6,7 @@ from dataclasses import replace
 from controlplane.autoscale.load import Metric, Workload
 from controlplane.autoscale.policy import Demand, Situation, decide
 from controlplane.autoscale.targets import cpu_target, memory_target
+from controlplane.reconcilers.recovery_wait import most_after_recovery
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.choices import CALLED, IDLE, ChooseReplicas
 from controlplane.state.homes import absent_numbers
@@ -18,6 +19,16 @@ from orb.spec import REPLICAS_MAX
 
 def autoscale(survey: Survey) -> Iterator[ChooseReplicas]:
     """Adjust the number of replicas of each autoscaling service to its load."""
+    state, waits = survey.state, survey.view.why_data_waits
+    for choice in _choices(survey):
+        most = most_after_recovery(state, state.services[choice.service]) if waits else None
+        if most is None or choice.new <= most:
+            yield choice
+        elif most > choice.old:
+            yield replace(choice, new=most, useful=None)
+
+
+def _choices(survey: Survey) -> Iterator[ChooseReplicas]:
     for key, workload in survey.view.workloads.items():
         service = survey.state.services.get(key)
         if service is None or service.spec.autoscale is None or not service.opened:
