@@ -182,8 +182,10 @@ def _of_service(look: Look, service: Service) -> Iterator[str]:
         least, most = bounds_at(autoscale, look.now)
         if (least, most) != (autoscale.least, autoscale.most):
             yield f"its `schedule` sets other limits now: {least} to {most} replicas"
-        if look.why_data_waits and most_after_recovery(state, service) == service.spec.replicas:
+        count = service.spec.replicas
+        if look.why_data_waits and count < most and most_after_recovery(state, service) == count:
             yield f"after the recovery, a further replica {look.why_data_waits}"
+            yield "that replica starts empty if the node with its data is cordoned or missing"
     if unknown := look.unknown_lags.get(service.key):
         yield unknown
     yield from scaling.of_sidecar(state, service)

@@ -10,7 +10,7 @@ from controlplane.reconcilers.recovery_wait import most_after_recovery
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.choices import CALLED, IDLE, ChooseReplicas
 from controlplane.state.homes import absent_numbers
-from controlplane.state.scaling import FEWER_THAN_MIN_RULES, followers_of, why_one_stays
+from controlplane.state.scaling import FEWER_THAN_MIN_RULES, followers_of, objection, why_one_stays
 from controlplane.state.tables import Service
 from orb.autoscale import Autoscale
 from orb.lifecycle import ReleaseStatus
@@ -21,10 +21,11 @@ def autoscale(survey: Survey) -> Iterator[ChooseReplicas]:
     """Adjust the number of replicas of each autoscaling service to its load."""
     state, waits = survey.state, survey.view.why_data_waits
     for choice in _choices(survey):
-        most = most_after_recovery(state, state.services[choice.service]) if waits else None
+        service = state.services[choice.service]
+        most = most_after_recovery(state, service) if waits else None
         if most is None or choice.new <= most:
             yield choice
-        elif most > choice.old:
+        elif most > choice.old and objection(service, most) is None:
             yield replace(choice, new=most, useful=None)
 
 

@@ -29,7 +29,8 @@ def would_wait(survey: Survey, task: Task, revision: int) -> bool:
 def most_after_recovery(state: State, service: Service) -> int | None:
     """The number up to which autoscaling may add replicas meanwhile; None for any. A further one
     may have run since the copy, and would start empty before the node with its data is back."""
-    if not service.is_stateful:
+    may_be_local = any(m.is_local or m.is_of_plugin for m in service.spec.task.container.mounts)
+    if not (may_be_local or service.keeps or service.gets_data or service.borrows):
         return None
     key = ReplicaKey(*service.key, service.spec.replicas + 1)
     while data_home(state, key) or last_uses.node_of(state, key, service.spec.task):
