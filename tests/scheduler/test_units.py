@@ -7,7 +7,7 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from controlplane.scheduler import explain_task, schedule
-from controlplane.state import colocation, invariants
+from controlplane.state import colocation, indexes, invariants
 from controlplane.state.apply import apply
 from controlplane.state.commands import AssignTasks, Batch, Entry
 from controlplane.state.suitability import Suitability
@@ -236,6 +236,7 @@ def test_nobody_waits_for_a_task_that_the_release_removes() -> None:
     state = a_state_with(a_node("n1"), a_node("n2"), *services(DB, removed), *homes, *tasks)
     (app,) = state.apps.values()
     state.apps[app.key] = replace(app, outgoing=("backup",))
+    indexes.tie(state, app.key)
     assert places(carry_out(state)) == {"db/1": "n1", "backup/1": None}
 
 

@@ -1,14 +1,14 @@
-"""Releases that most simulations lack: one that refuses requests, one that no node can try, and a
-rename with a volume."""
+"""Releases that most simulations lack: one that refuses requests, one that no node can try, a
+rename with a volume, and one that adds a replica whose copy was taken."""
 
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
 from controlplane.reconcilers import decide
-from controlplane.state.commands import ApplyApp, SetAvailability, Single
+from controlplane.state.commands import ApplyApp, DeleteApp, RemoveNode, SetAvailability, Single
 from controlplane.state.view import Measured, Outage, View
-from orb.ids import AppKey, Millis, ServiceKey
+from orb.ids import AppKey, Millis, NodeName, ServiceKey
 from orb.lifecycle import Availability, ReleaseStatus
 from orb.spec import Dependency, Mode, Port, ServiceSpec
 from tests.factories import a_service_spec, a_task_spec, a_volume, an_app_spec
@@ -77,6 +77,30 @@ def release_while_drained(seed: int, nodes: int, decide: Decide = decide) -> Non
     ready = (task for task in state.tasks.values() if task.wanted and task.ready)
     if [state.spec_of(task).container.image for task in ready] != ["app:v1"] * nodes:
         raise Violated("an untried version that crashes has stayed")
+
+
+def return_to_a_taken_copy(seed: int, nodes: int, decide: Decide = decide) -> None:
+    """A lost replica takes the copy of another one, which is then added again. Raises Violated if
+    that does not start on the node that is there beside the *nodes* with data."""
+
+    def places() -> list[NodeName]:
+        ready = (task for task in world.control.state.tasks.values() if task.wanted and task.ready)
+        return [task.node for task in sorted(ready, key=lambda task: task.replica) if task.node]
+
+    world = _calm(seed, nodes + 1, decide)
+    db = a_service_spec("db", replicas=nodes, mounts=(a_volume(),))
+    _release(world, 30_000, db)
+    *others, lost, taken = places()
+    (free,) = world.control.state.nodes.keys() - places()
+    world.agents[lost].crash()
+    for command in (RemoveNode(node=lost), DeleteApp(app=SHOP)):
+        world.run(30_000)
+        world.people.ask(command)
+    world.run(30_000)
+    _release(world, 30_000, replace(db, replicas=nodes - 1))
+    _release(world, 90_000, db)
+    if places() != [*others, taken, free]:
+        raise Violated(f"the owner of a taken copy has not started elsewhere: {places()}")
 
 
 def _calm(seed: int, nodes: int, decide: Decide) -> World:

@@ -8,6 +8,7 @@ from controlplane.reconcilers import RECONCILERS
 from controlplane.reconcilers.autoscale import autoscale
 from controlplane.reconcilers.blocks import blocks
 from controlplane.reconcilers.clock import clock
+from controlplane.reconcilers.copies import copies
 from controlplane.reconcilers.rebalance import rebalance
 from controlplane.reconcilers.renamed import renamed
 from controlplane.reconcilers.survey import Survey, look
@@ -24,6 +25,7 @@ from tests.simulation.handovers import (
     refuse_under_a_new_leader,
     release_while_drained,
     rename_with_a_volume,
+    return_to_a_taken_copy,
 )
 from tests.simulation.life import simulate
 from tests.simulation.loads import under_load
@@ -36,6 +38,7 @@ NOTICES = {"joiners": 6, "reap": 6}
 """The seed that notices without this reconciler; for most it is 0."""
 RELEASES = {
     answers: (refuse_under_a_new_leader, "refuses all requests"),
+    copies: (return_to_a_taken_copy, "has not started elsewhere"),
     renamed: (rename_with_a_volume, "has not taken over"),
     trials: (release_while_drained, "crashes has stayed"),
 }
