@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from controlplane.state.rules import FIRST_RELEASE
 from orb.lifecycle import ReleaseStatus
 from tests.reconcilers.settling import failed
 from tests.reconcilers.test_joiners import Real
@@ -37,3 +38,13 @@ def test_a_rollback_finds_all_as_it_was():
     toy.apply_app(user("db", 3))
     toy.run(120, step_ms=4_000)
     assert (toy.release(), toy.living()) == ((3, ReleaseStatus.DONE, ""), before)
+
+
+def test_beside_servers_of_the_first_release_all_stay_with_the_removed_service():
+    """Both versions must get the same homes from one log."""
+    toy = Real(nodes=4)
+    toy.state.rules = FIRST_RELEASE
+    for services in ((user("db", 1), user("backup", 1)), (user("db", 2),)):
+        toy.apply_app(*services)
+        toy.run(60, step_ms=4_000)
+    assert toy.living() == ["db/1@n1 r1 RUNNING", "db/2@n1 r1 RUNNING"]

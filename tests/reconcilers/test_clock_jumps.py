@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from controlplane.clock_jumps import SKIPPED_MAX, ClockJumps
+from controlplane.raft.log import Role
 from orb.ids import Millis
 from orb.lifecycle import ReleaseStatus, TaskState
 from orb.spec import UpdateConfig
@@ -127,5 +128,17 @@ def test_the_leader_tells_a_jump_from_a_pause():
         stage.clock.jumped_ms = 500_000
         await stage.clock.advance(1)
         assert stage.leader.view.jumps.shifted(NOW) == pytest.approx(NOW + 500_000, abs=1)
+
+    play(scene)
+
+
+def test_a_new_leader_whose_clock_is_behind_takes_no_stored_time_for_recent():
+    async def scene(stage):
+        stage.state.latest = Millis(stage.clock.now() + HOUR_S * 1_000)
+        stage.log.become(Role.LEADER, 3)
+        await stage.clock.advance(0.1)
+        jumps, now = stage.leader.view.jumps, stage.clock.now()
+        ages_s = [jumps.greatest_age_ms(at, now) / 1_000 for at in (NOW, NOW + 60_000)]
+        assert ages_s == pytest.approx([HOUR_S, HOUR_S - 60], abs=1)
 
     play(scene)
