@@ -7,7 +7,7 @@ from typing import NamedTuple, Protocol
 from agent.network.layout import Layout, Place
 from agent.network.route_table import Table
 from orb.ids import AppKey, Millis, ServiceKey, TaskId
-from orb.routes import Seen, Traffic
+from orb.routes import Seen, Traffic, Trouble
 from orb.v1 import agent_pb2 as pb
 
 
@@ -49,6 +49,8 @@ class Proxy(Protocol):
     """The last result of `find`; an upgrade changes it."""
     why_down: str
     """Why it has ended and could not be started again; empty while it runs."""
+    overloads: tuple[Trouble, ...]
+    """The limits of connections that are nearly reached."""
 
     @property
     def can_hold(self) -> bool:

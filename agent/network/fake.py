@@ -6,6 +6,7 @@ from agent.network.base import Progress, ProxyFailure
 from agent.network.layout import Layout, Place
 from agent.network.route_table import Table
 from orb.ids import Millis, TaskId
+from orb.routes import Trouble
 
 
 class FakeProxy:
@@ -23,6 +24,7 @@ class FakeProxy:
         self.failure = ""
         """If set, calls fail with this message."""
         self.why_down = ""
+        self.overloads = tuple[Trouble, ...]()
         self.ended = False
         self.showed: dict[str, str] = {}
         """The digest of the certificate that each host used in the last run."""

@@ -376,7 +376,7 @@ class NodeNetwork:
         seen = Seen(
             version=version,
             settled=min(version, settled),
-            troubles=(*problems.of_proxy(self._parts.proxy.why_down), *self._found)[:TROUBLES_MAX],
+            troubles=(*problems.of_proxy(self._parts.proxy), *self._found)[:TROUBLES_MAX],
             busy=self._departures.tasks,
             requests=tuple(
                 filter(self._parts.proxy.answering.__contains__, self._departures.tasks)

@@ -12,7 +12,7 @@ from time import monotonic
 from typing import Final
 
 from agent.network.addresses import is_loopback, own_addresses
-from agent.network.base import Services
+from agent.network.base import Proxy, Services
 from agent.network.datagrams import Ways
 from agent.network.layout import (
     HTTP_PORT,
@@ -48,11 +48,13 @@ SAMPLES_MAX: Final = 8
 """The addresses of each IP version whose routes are checked first."""
 
 
-def of_proxy(why_down: str) -> Iterator[Trouble]:
-    """A proxy that does not run."""
-    if why_down:
+def of_proxy(proxy: Proxy) -> Iterator[Trouble]:
+    """A proxy that does not run, or has too many connections."""
+    if why_down := proxy.why_down:
         why = f"its proxy is down, so published ports and host names do not answer: {why_down}"
         yield Trouble(service=NO_SERVICE, message=why)
+    else:
+        yield from proxy.overloads
 
 
 def without_address(table: Table, why: str) -> Iterator[Trouble]:

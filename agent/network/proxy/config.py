@@ -7,6 +7,7 @@ from typing import Final
 from agent.network.layout import IN_END, Backend, Frontend, Kind, Layout, Place
 from agent.network.parts import NOBODY, POOL_BEFORE_3
 from agent.network.proxy import (
+    capacity,
     dropped_requests,
     grpc_calls,
     half_closed,
@@ -87,6 +88,7 @@ class Setting:
     """The settings of the file besides the layout."""
 
     connections_max: int
+    """For one port of a service: see `agent.network.proxy.capacity`."""
     log: str = ""
     """The abstract socket for the request log; empty: none."""
     user: str = ""
@@ -171,13 +173,11 @@ def _global(setting: Setting, layout: Layout) -> Iterator[str]:
     if layout.pool:  # set here because a change of the keyword needs a reload: see `shape_of`
         yield f"# {layout.pool} keeps connections apart."
     yield "global"
-    yield f"    maxconn {setting.connections_max}"
+    yield f"    maxconn {capacity.total(layout, setting.connections_max)}"
     # HAProxy counts a file for each port and for the check of each server. It would refuse to run
     # if it may not raise its limit that far, although checks need theirs only for a moment.
     # Ports keep theirs: those beyond the spare third of the files would starve connections.
-    ports = sum(len(frontend.binds) for frontend in layout.frontends)
-    ports += sum(len(entrance.binds) for entrance in layout.entrances)
-    if ports <= setting.connections_max:
+    if capacity.places_in(layout) <= setting.connections_max:
         yield "    no strict-limits"
     yield f"    mworker-max-reloads {KEPT_RELOADS_MAX}"
     yield f"    stats socket unix@{EXPOSED} mode 600 level user expose-fd listeners"
@@ -245,11 +245,12 @@ def _frontend(frontend: Frontend, layout: Layout, setting: Setting) -> Iterator[
     yield ""
     yield f"frontend {frontend.name}"
     yield from _binds(frontend.binds, "")
+    yield f"    maxconn {setting.connections_max}"
     yield from _who_asks(setting, layout.network)
     match frontend.kind:
         case Kind.TCP:
-            # Some clients close their sending side and wait for a long answer. HAProxy ends them
-            # after this time too.
+            # After a server has closed its sending side, its client may be silent for this long.
+            # It also limits how long a client that has closed its own may stop reading.
             yield f"    timeout client-fin {HTTP_IDLE_MS}"
             yield f"    default_backend {frontend.tcp}"
         case Kind.CALLS:
@@ -327,6 +328,7 @@ def _backend(backend: Backend, layout: Layout, setting: Setting) -> Iterator[str
         yield "    http-request set-var(txn.began) date(0,us)"
         yield "    http-after-response set-var(txn.status) status"
         yield "    http-after-response set-var(txn.took) date(0,us),sub(txn.began)"
+        yield from capacity.request_rules(backend, setting.connections_max)
         yield from (*grpc_calls.RULES, _WITHOUT_TLS, *_WITHOUT_OFFERS) if backend.has_calls else ()
         yield f"    http-request set-header Connection close if {_ALONE}"
         # The target may be closing a reused connection.

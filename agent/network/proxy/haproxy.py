@@ -17,6 +17,7 @@ from agent.network.layout import Layout, Place
 from agent.network.proxy import config as texts
 from agent.network.proxy import open_requests
 from agent.network.proxy.busy_servers import BusyServers
+from agent.network.proxy.capacity import overloads
 from agent.network.proxy.config import NO_BALANCERS, Balancers, Setting
 from agent.network.proxy.left_proxies import end_moved
 from agent.network.proxy.lists import certificate_list_in, shown_by
@@ -34,6 +35,7 @@ from agent.network.proxy.workers import Workers
 from orb.clock import Clock
 from orb.ids import TaskId
 from orb.logs import Logger
+from orb.routes import Trouble
 
 WATCH_SECONDS: Final = 0.2
 """How often the processes are checked."""
@@ -71,6 +73,7 @@ class Haproxy:
         """The last result of `find`."""
         self.why_down = ""
         """Why it has ended and could not be started again; empty while it runs."""
+        self.overloads = tuple[Trouble, ...]()
         self._process = HaproxyProcess(folder)
         self._clock = clock
         self._lock = asyncio.Lock()
@@ -145,17 +148,7 @@ class Haproxy:
 
     async def sessions(self) -> Mapping[tuple[str, str], int]:
         """The open sessions of each server. Raises ProxyFailure."""
-        async with self._lock:
-            if not self._process.running():
-                return {}
-            processes = await self._process.socket.processes()
-        found: dict[tuple[str, str], int] = {}
-        for pid in processes.all_workers:
-            async with self._lock:  # one at a time, so that new routes do not wait for all
-                sessions = await self._process.socket.sessions(pid)
-            for key, count in sessions.items():
-                found[key] = found.get(key, 0) + count
-        return found
+        return await self._workers.sessions(self._lock)
 
     async def progress(self, backends: Collection[str]) -> Progress:
         """The state of the requests to these HTTP backends. Raises ProxyFailure."""
@@ -398,3 +391,9 @@ class Haproxy:
                     await self._put(self._layout)
                 except ProxyFailure as failure:
                     log.warning("HAProxy lacks a part of its configuration", why=str(failure))
+                self.overloads = await overloads(
+                    self._process.socket,
+                    self._layout,
+                    self._setting.connections_max,
+                    self.overloads,
+                )

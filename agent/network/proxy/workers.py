@@ -4,6 +4,7 @@ A former worker, which still serves old connections, is told about every server 
 see `agent.network.proxy.late_requests`.
 """
 
+import asyncio
 from collections.abc import Collection, Mapping
 from typing import Final
 
@@ -89,6 +90,20 @@ class Workers:
                     answering |= set() if key[0].endswith(TCP_END) else {task_of(key[1])}
         self.answering = frozenset(answering)
         await self._delete_idle(processes, found)
+        return found
+
+    async def sessions(self, lock: asyncio.Lock) -> Mapping[tuple[str, str], int]:
+        """The open sessions of each server in all workers. *lock* guards the master socket."""
+        async with lock:
+            if not self._process.running():
+                return {}
+            processes = await self._process.socket.processes()
+        found: dict[tuple[str, str], int] = {}
+        for pid in processes.all_workers:
+            async with lock:  # one at a time, so that new routes do not wait for all
+                sessions = await self._process.socket.sessions(pid)
+            for key, count in sessions.items():
+                found[key] = found.get(key, 0) + count
         return found
 
     async def _apply(self, pid: int, layout: Layout, *, spares_gone: bool) -> bool:

@@ -260,6 +260,16 @@ def test_a_proxy_that_stays_down_is_reported_although_no_route_changes() -> None
     with_bench(story)
 
 
+def test_a_full_proxy_is_reported_although_no_route_changes() -> None:
+    async def story(bench: Bench) -> None:
+        await bench.take(7, 1)
+        full = bench.proxy.overloads = (Trouble(service=ServiceKey("", "", ""), message="full"),)
+        await asyncio.sleep(4)
+        assert bench.network.news() == Seen(version=7, settled=7, troubles=full)
+
+    with_bench(story)
+
+
 def test_a_proxy_that_has_never_started_is_reported_and_acknowledges_no_routes() -> None:
     """As after a reboot."""
 

@@ -1,0 +1,73 @@
+"""A service with too many connections leaves room for the others, and is reported."""
+
+import asyncio
+import socket
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+
+from agent.network.layout import Layout, Machine, layout_of
+from agent.network.problems import NO_SERVICE
+from agent.network.proxy.capacity import overloads, total, troubles_in
+from agent.network.proxy.config import Setting, config_text, lists_of
+from orb.ids import ServiceKey
+from orb.routes import Listen, Trouble
+from tests.agent.network.builders import a_route, a_table, a_target
+from tests.agent.network.proxy_bench import HERE, Bench, needs_haproxy, with_bench
+from tests.cluster.harness import free_port, patiently
+
+LIMIT = 20
+FULL = Trouble(
+    service=ServiceKey("default", "shop", "hung"),
+    message="it is near or at its limit of 20 connections, beyond which clients wait or fail",
+)
+
+
+@pytest.mark.slow
+@needs_haproxy
+@pytest.mark.parametrize(("protocol", "kept"), [("tcp", LIMIT), ("http", LIMIT - 1)])
+def test_a_replica_that_hangs_stops_no_other_service(
+    tmp_path: Path, protocol: str, kept: int
+) -> None:
+    async def story(bench: Bench) -> None:
+        port, process, setting = free_port(), bench.process, Setting(connections_max=LIMIT)
+        hung = stack.enter_context(socket.create_server((HERE, 0))).getsockname()[1]
+        own = [Listen(target=80, published=port, application=protocol)]
+        other = [Listen(target=80, published=bench.port)]
+        table = a_table(
+            a_route("hung", a_target(1, hung, address=HERE), listens=own, place=3),
+            a_route("web", a_target(2, bench.target, address=HERE), listens=other),
+        )
+        layout = layout_of(table, Machine(addresses=(HERE,)))
+        for name, text in lists_of(layout, setting):
+            process.put(name, text)
+        process.use(config_text(layout, setting))
+        await process.start()
+        stack.callback(process.kill)
+        for count in range(LIMIT + 10):
+            await bench.has_clients(min(count, kept))
+            client = stack.enter_context(socket.create_connection((HERE, port)))
+            client.sendall(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n")
+        await bench.has_clients(kept)
+        assert await overloads(process.socket, layout, LIMIT, ()) == (FULL,)
+        assert await asyncio.wait_for(patiently(bench.answers), 60)
+
+    with ExitStack() as stack:
+        with_bench(tmp_path, story)
+
+
+def test_a_full_proxy_is_reported_until_it_has_clearly_fewer_connections() -> None:
+    found: list[tuple[Trouble, ...]] = [()]
+    for count in (89, 90, 80, 79):
+        answer = f"# pxname,svname,scur\na,FRONTEND,50\nb,FRONTEND,{count - 50}\nc,BACKEND,50"
+        found.append(troubles_in(answer, Layout(), 80, found[-1]))
+    why = "its proxy is near or at its limit of connections, beyond which clients of all apps wait"
+    full = (Trouble(service=NO_SERVICE, message=why),)
+    assert found[1:] == [(), full, full, ()]
+
+
+def test_the_reserve_leaves_listening_sockets_their_files() -> None:
+    listens = [Listen(target=port, published=port) for port in range(1_000, 1_020)]
+    layout = layout_of(a_table(a_route(listens=listens)), Machine(addresses=(HERE,)))
+    assert [total(layout, limit) for limit in (10, 20, 24, 100)] == [10, 20, 26, 125]
