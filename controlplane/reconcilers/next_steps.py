@@ -3,6 +3,7 @@
 from typing import Final, NamedTuple
 
 from controlplane.reconcilers.dependencies import starts_no_tasks, waits_for
+from controlplane.reconcilers.last_attempts import saves_last_attempt
 from controlplane.reconcilers.replica_tasks import (
     Place,
     is_over,
@@ -60,5 +61,7 @@ def _of_a_place(survey: Survey, service: Service, place: Place) -> Next:
         return Next(f"it waits until node {place.replica.home} takes tasks")
     if place.stopping and stops_first(survey.state, place):
         return Next("its old task must stop first")
+    if saves_last_attempt(survey, place):
+        return Next("its last attempt waits for the services it depends on")
     wait = next_try_at(place) - survey.now
     return Next(f"next try in {-(-wait // 1000)} s", is_timed=True) if wait > 0 else NOTHING

@@ -8,6 +8,7 @@ from controlplane.reconcilers.avoided_nodes import lacked_only_a_path, nodes_to_
 from controlplane.reconcilers.data_in_use import is_old_data_in_use
 from controlplane.reconcilers.dependencies import is_opening, starts_no_tasks
 from controlplane.reconcilers.failing import gets_another_try
+from controlplane.reconcilers.last_attempts import saves_last_attempt
 from controlplane.reconcilers.lost_room import lost_room
 from controlplane.reconcilers.named_data import home_for, old_while_apart
 from controlplane.reconcilers.replica_tasks import Place, creation, merged, next_try_at, stops_first
@@ -47,7 +48,8 @@ def _restarts(survey: Survey) -> Iterator[CreateTasks]:
         is_forbidden = is_forbidden_copy(survey.state, place.service, place.revision, place.number)
         if is_forbidden or is_old_data_in_use(survey, place.service, place.revision):
             continue
-        if place.stopping and stops_first(survey.state, place):
+        awaits_stop = place.stopping and stops_first(survey.state, place)
+        if awaits_stop or saves_last_attempt(survey, place):
             continue
         is_at_its_end = has_ended_for_good(survey.state, place, survey.now)
         if is_at_its_end and not gets_another_try(survey, place):

@@ -80,7 +80,7 @@ def to_end(
         is_due = not is_replacing and not _has_replaced_recently(state, service, old, now)
     began = min(since, proven[0].unready_since or since)  # a new leader hears of it only later
     if is_due and not _has_lost_a_replica(state, service, began, now):
-        yield from () if _would_waste_attempts(state, service) else proven[:1]
+        yield from () if would_waste_attempts(state, service) else proven[:1]
 
 
 def is_unproven(state: State, service: Service, task: Task) -> bool:
@@ -106,7 +106,7 @@ def _would_be_replaced(state: State, service: Service, task: Task) -> bool:
     return len(attempts(state.replicas[task.replica], state.tasks_in(task.replica))) < allowed
 
 
-def _would_waste_attempts(state: State, service: Service) -> bool:
+def would_waste_attempts(state: State, service: Service) -> bool:
     """Whether its attempts never return, and a service that it requires is down. Other likely
     causes may themselves wait for this service. Work that it awaits, and services without replicas,
     are not expected to run."""

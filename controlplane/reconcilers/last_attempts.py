@@ -1,0 +1,32 @@
+"""Keeps the last of a replica's `max_attempts` until the services that it requires are back.
+
+After a reboot all services start at once. One that exits without its database would use up its
+attempts within seconds, and stay down once the database has replayed its log.
+"""
+
+from typing import Final
+
+from controlplane.reconcilers.replica_tasks import Place
+from controlplane.reconcilers.survey import Survey
+from controlplane.reconcilers.unhealthy import would_waste_attempts
+from controlplane.state.former_revisions import last_done
+from controlplane.state.last_tasks import attempts, ended_by_itself
+from orb.ids import Millis
+
+WAIT_MS_MAX: Final = Millis(5 * 60_000)
+"""After this time the attempt is made anyway: the other service may itself wait for this one."""
+
+
+def saves_last_attempt(survey: Survey, place: Place) -> bool:
+    """Whether the replica waits. Not before a restart has failed, because it may do without the
+    other service, and not with a new revision, whose release must learn of its failure."""
+    state, service, last = survey.state, place.service, place.last
+    if last is None or not ended_by_itself(last) or service.spec.is_job:
+        return False
+    if not 1 < service.spec.restart.attempts_max == len(attempts(place.replica, place.ended)):
+        return False
+    app = state.apps[service.key.owner]
+    good = last_done(state, app.key, app.release + 1)
+    if good is None or not last.revision == service.revision <= good.number:
+        return False
+    return 0 <= survey.now - last.since < WAIT_MS_MAX and would_waste_attempts(state, service)

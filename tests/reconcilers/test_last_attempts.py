@@ -1,0 +1,77 @@
+"""A service with few attempts outlasts the slow start of its database, as after a reboot."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.state.commands import RestartServices
+from controlplane.state.tables import Task
+from orb.ids import AppKey
+from orb.lifecycle import ReleaseStatus, TaskState
+from orb.spec import Dependency, RestartCondition, RestartPolicy, ServiceSpec
+from orb.work import Report
+from tests.factories import a_service_spec
+from tests.reconcilers.settling import Toy, failed
+
+THRICE = RestartPolicy(condition=RestartCondition.ON_FAILURE, attempts_max=3)
+WEB = a_service_spec(replicas=1, restart=THRICE, depends_on=(Dependency(service="db"),))
+
+
+def rebooted(web: ServiceSpec, seconds: int) -> Toy:
+    """The database needs *seconds* to start, and *web* exits until then."""
+    toy = Toy(nodes=1)
+    toy.apply_app(a_service_spec("db", replicas=1), web)
+    toy.run(60)
+    before, back_at = set(toy.state.tasks), toy.now + seconds * 1_000
+
+    def behaviour(task: Task) -> Report | None:
+        is_back = toy.now >= back_at
+        if task.id in before or (task.replica.service == "web" and not is_back):
+            return failed(task)
+        if task.state is TaskState.RUNNING and task.ready == is_back:
+            return None
+        return Report(task=task.id, state=TaskState.RUNNING, ready=is_back)
+
+    toy.behaviour = behaviour
+    return toy
+
+
+def restarts(toy: Toy) -> int:
+    return next(one.restarts for key, one in toy.state.replicas.items() if key.service == "web")
+
+
+def test_the_last_attempt_follows_the_database() -> None:
+    toy = rebooted(WEB, 45)
+    toy.run(46)
+    assert toy.living() == ["db/1@n1 r1 RUNNING", "web/1@n1 r1 RUNNING"]
+
+
+def test_it_waits_for_five_minutes_at_most() -> None:
+    toy = rebooted(WEB, 1_000)
+    toy.run(290)
+    assert restarts(toy) == 2
+    toy.run(30)
+    assert restarts(toy) == 3
+
+
+@pytest.mark.parametrize(
+    "web",
+    [
+        replace(WEB, depends_on=(Dependency(service="db", required=False),)),
+        replace(WEB, restart=replace(THRICE, attempts_max=1)),
+    ],
+    ids=["optional", "first restart"],
+)
+def test_one_that_may_do_without_the_database_does_not_wait(web: ServiceSpec) -> None:
+    toy = rebooted(web, 45)
+    toy.run(20)
+    assert restarts(toy) == web.restart.attempts_max
+
+
+def test_a_release_of_the_database_brings_both_back() -> None:
+    toy = rebooted(WEB, 45)
+    toy.run(20)
+    toy.do(RestartServices(app=AppKey("default", "shop"), services=("db",)))
+    toy.run(90)
+    assert toy.living() == ["db/1@n1 r2 RUNNING", "web/1@n1 r1 RUNNING"]
+    assert toy.release()[:2] == (2, ReleaseStatus.DONE)
