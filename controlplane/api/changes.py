@@ -23,6 +23,7 @@ from controlplane.api.node_requests import labels_command, remove_command, renam
 from controlplane.api.one_time_work import (
     check_no_work_stops,
     notes_on_repeated_work,
+    warnings_of_completed_work,
     warnings_of_stopped_work,
 )
 from controlplane.api.outside_volumes import (
@@ -241,6 +242,7 @@ class Changes:
             content=request.content,
         )
         warnings = tuple(warnings_of_waiting_versions(look.state, environment, request.name))
+        warnings += tuple(warnings_of_completed_work(look.state, command))
         if request.spare_work:
             check_no_work_stops(look.state, command)
             warnings += warnings_of_stopped_work(look.state, command)

@@ -51,6 +51,24 @@ def warnings_of_stopped_work(state: State, command: SetSecret) -> tuple[str, ...
     return (warning,) if names else ()
 
 
+def warnings_of_completed_work(state: State, command: SetSecret) -> Iterator[str]:
+    """Warnings of work that has used the former content and is not repeated. It may have written
+    that into a file or a database, where others go on using it."""
+    digest = digest_of(command.content)
+    for app in sorted(key for key in state.apps if key.environment == command.environment):
+        spec = state.releases[app][state.apps[app].release].spec
+        after = externals.with_content(spec, command.name, digest)
+        for one in () if after is spec else after.services:
+            old = state.services.get(ServiceKey(*app, one.name))
+            if old is not None and release_tasks.that_stay(state, old, one, after):
+                name = f"{app.app}.{one.name}"
+                yield (
+                    f"warning: {name} has completed and does not run again. If it writes the "
+                    f"secret into a file or database, run `orbctl restart {name}`, and restart "
+                    "the services that read it there"
+                )
+
+
 def _interrupted(
     state: State, command: SetSecret, counts: Callable[[Collection[ServiceSpec], ServiceSpec], bool]
 ) -> list[str]:

@@ -9,6 +9,7 @@ import pytest
 from controlplane.api.one_time_work import (
     check_no_work_stops,
     notes_on_repeated_work,
+    warnings_of_completed_work,
     warnings_of_stopped_work,
 )
 from controlplane.state.commands import ApplyApp, SetSecret
@@ -91,6 +92,22 @@ def test_servers_get_it_also_while_other_work_runs(user: ServiceSpec) -> None:
     state = running(using(user), JOB).state
     check_no_work_stops(state, NEW)
     assert warnings_of_stopped_work(state, NEW) == ()
+
+
+@pytest.mark.parametrize("work", [JOB, TASK])
+def test_work_that_has_completed_with_the_former_content_is_named(work: ServiceSpec) -> None:
+    toy = running(using(work), replace(JOB, name="other"))
+    assert list(warnings_of_completed_work(toy.state, NEW)) == []
+    toy.behaviour = lambda task: Report(task=task.id, state=TaskState.STOPPED, exit_code=0)
+    toy.run(0.5)
+    warning = (
+        "warning: shop.work has completed and does not run again. If it writes the secret into a "
+        "file or database, run `orbctl restart shop.work`, and restart the services that read it "
+        "there"
+    )
+    commands = (NEW, OLD, replace(NEW, environment="prod"), replace(NEW, name="key"))
+    said = [list(warnings_of_completed_work(toy.state, one)) for one in commands]
+    assert said == [[warning], [], [], []]
 
 
 RELEASE = "shop: release 2"
