@@ -94,6 +94,24 @@ def test_a_command_that_comes_after_the_end_of_its_container_says_so(text: bytes
     assert run(story()) == [("stdout", text) if pid else ("stderr", said)]
 
 
+@pytest.mark.parametrize(("pid", "stream"), [(0, "stderr"), (7, "stdout")])
+@pytest.mark.parametrize(
+    "text",
+    [
+        b'OCI runtime exec failed: exec: "pg_dumpp": executable file not found in $PATH\r\n',
+        b"unable to find user ann: no matching entries in passwd file\r\n",
+    ],
+)
+def test_why_a_command_cannot_start_stays_out_of_a_dump(text: bytes, pid: int, stream: str) -> None:
+    engine = Ended(text, pid)
+
+    async def story() -> list[tuple[str, bytes]]:
+        command = Relayed(cast("Any", engine), "e", cast("Any", (engine, None)), tty=False)
+        return [piece async for piece in command.output()]
+
+    assert run(story()) == [(stream, text)]
+
+
 class Stalling(Engine):
     """The agent stands still with *after* pieces to come. Each takes the command *pause* seconds;
     without a pause it has ended."""

@@ -33,6 +33,8 @@ NOTICE_SECONDS_MAX: Final = 15.0
 MISSED_POLL_SECONDS: Final = 1.0
 _TOO_LATE: Final = re.compile(rb"[\w :]*cannot exec in a (?:stopped|deleted) \w+(?:: unknown)?\s*")
 """What the engine writes in place of a command's output if the container has ended meanwhile."""
+_REFUSED: Final = (b"OCI runtime exec failed: ", b"unable to find user ", b"unable to find group ")
+"""How other errors of the engine begin. It writes them to stdout, which may be a dump's file."""
 _NOT_BEGUN: Final = b"error: the command could not be started: the container has just ended\r\n"
 
 
@@ -240,6 +242,8 @@ class Relayed(Command):
         piece = await ahead.take()
         if piece is not None and _TOO_LATE.fullmatch(piece[1]) and await self._has_no_process():
             piece = "stderr", _NOT_BEGUN
+        elif piece is not None and piece[1].startswith(_REFUSED) and await self._has_no_process():
+            piece = "stderr", piece[1]
         while piece is not None:
             yield piece
             piece = await ahead.take()
