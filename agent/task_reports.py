@@ -14,7 +14,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from agent.lifecycle import EXIT_KILLED, Container
+from agent.lifecycle import EXIT_KILLED
 from agent.runtime.base import Running, Runtime, RuntimeFailure
 from agent.runtime.lookups import Lookups
 from agent.runtime.placeholders import with_placeholders
@@ -275,13 +275,25 @@ def with_hint(message: str) -> str:
 async def explained(
     runtime: Runtime,
     made: Assignment,
-    seen: Container | None,
+    seen: Running | None,
     end: tuple[TaskState, str],
     *,
     outlasted: bool = True,
 ) -> str:
     """The message about the end of a task, with its cause if the last output lines or the exit code
     show it. *outlasted*: it still ran when its grace period was over."""
+    message = await _with_cause(runtime, made, seen, end, outlasted=outlasted)
+    return "; ".join(filter(None, (message, seen.hook_failure if seen else "")))
+
+
+async def _with_cause(
+    runtime: Runtime,
+    made: Assignment,
+    seen: Running | None,
+    end: tuple[TaskState, str],
+    *,
+    outlasted: bool,
+) -> str:
     state, message = end
     container = made.spec.container
     is_killed = seen is not None and seen.exit_code == EXIT_KILLED

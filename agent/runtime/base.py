@@ -38,6 +38,8 @@ class Running:
     """It has *ports*, but is known to listen at none, and runs another program than its image."""
     remark: str = ""
     """What users should know about the way it runs."""
+    hook_failure: str = ""
+    """After its end: how its `pre_stop` has failed; empty: it has not."""
     image_healthcheck: Healthcheck | None = None
     """The healthcheck of the image; it applies if the spec has none and does not disable it."""
     image_port: int | None = None

@@ -32,9 +32,8 @@ from orb.work import MESSAGE_CHARACTERS_MAX, Report
 STOPPED_SINCE_COPY: Final = "it was stopped before the servers were restored"
 UNREADY_RULES: Final = 3
 """Since these rules, a task records when it stopped being ready, and how long it had been."""
-KILLED_RULES: Final = 3
-"""Since these rules, the event of a stop says if the task had to be killed."""
-EXIT_KILLED: Final = 137
+STOP_MESSAGE_RULES: Final = 3
+"""Since these rules, the event of a stop says what went wrong: a kill, or a failed `pre_stop`."""
 
 
 def report(state: State, stamp: Stamp, command: ReportTasks) -> Answer:
@@ -125,8 +124,8 @@ def _seen(task: Task, seen: Report, stamp: Stamp) -> Task:
 
 
 def _why_stopped(state: State, task: Task) -> str:
-    """A killed task may have lost work, and only the event is left of a removed replica."""
-    if state.rules >= KILLED_RULES and task.exit_code == EXIT_KILLED and task.message:
+    """A stop that went wrong may have lost work, and only the event is left of a removed replica."""
+    if state.rules >= STOP_MESSAGE_RULES and task.message:
         return f"{task.stop_reason}; {task.message}"
     return task.stop_reason
 

@@ -10,20 +10,22 @@ from typing import Any
 import pytest
 
 from agent.main import abandon_stops
-from agent.runtime.base import RuntimeFailure
+from agent.runtime.base import Running, RuntimeFailure
 from agent.runtime.containers.body import LABEL_PRE_STOP
 from agent.runtime.containers.earlier_stops import WAITING
 from agent.runtime.containers.events import Events
 from agent.runtime.containers.images import Images
-from agent.runtime.containers.sent_signals import NOTES
+from agent.runtime.containers.sent_signals import NOTES, SentSignal
 from agent.runtime.containers.tasks import TaskContainers
+from agent.runtime.fake import FakeRuntime
 from agent.store import DiskStore, Kept
+from agent.task_reports import explained
 from orb.ids import Millis, TaskId
 from orb.lifecycle import TaskState
 from orb.work import Report
 from tests.agent.builders import an_assignment
 from tests.agent.test_docker_tasks import LABELS, OWNER, Listing, listed
-from tests.virtual_time import run
+from tests.virtual_time import LoopClock, run
 
 TASK, GRACE_MS = TaskId(1), Millis(60_000)
 FIRST = [(0, "pre_stop"), (0, "SIGINT")]
@@ -221,7 +223,7 @@ def test_the_signal_of_the_agent_is_not_one_from_outside(tmp_path: Path) -> None
 
     containers.note_signal("task", 2, Millis((STARTED_S + 5) * 1_000))
 
-    assert list((tmp_path / NOTES).iterdir()) == [tmp_path / NOTES / "1"]
+    assert sorted(one.name for one in (tmp_path / NOTES).iterdir()) == ["1", "1.hook"]
 
 
 def test_further_signals_do_not_prolong_the_wait(tmp_path: Path) -> None:
@@ -235,3 +237,18 @@ def test_further_signals_do_not_prolong_the_wait(tmp_path: Path) -> None:
     run(containers.stop(TASK, "SIGINT", GRACE_MS))
 
     assert engine.done == [*FIRST, (60, "SIGKILL")]
+
+
+def test_the_next_agent_reports_a_failed_hook_unless_its_stop_was_given_up(tmp_path: Path) -> None:
+    engine, book = Slow(), tmp_path / "volumes.json"
+    first, second = (TaskContainers(engine, OWNER, Images(engine), book) for _ in range(2))
+    ended = Running(task=TASK, container_id="task", started=True, running=False, exit_code=0)
+
+    def message() -> str:
+        seen, end = second.with_hook_failure(ended), (TaskState.FAILED, "unhealthy")
+        return run(explained(FakeRuntime(LoopClock()), an_assignment(1), seen, end))
+
+    run(first.stop(TASK, "SIGINT", GRACE_MS))
+    assert message() == "unhealthy; `pre_stop`: flush failed: no such program"
+    SentSignal(book, TASK).abandon()
+    assert message() == "unhealthy"

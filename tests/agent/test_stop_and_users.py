@@ -170,3 +170,29 @@ def test_a_post_start_command_that_containerd_has_missed_does_not_fail_the_task(
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root may choose the user of a process")
 def test_a_user_has_the_same_groups_by_name_and_by_id() -> None:
     assert user_of("0") == user_of("root")
+
+
+class Exiting(Cutting):
+    """Its commands end with this *code*."""
+
+    def __init__(self, code: int) -> None:
+        super().__init__("exec_create", range(1))
+        self.code = code
+
+    def exec_inspect(self, _: str) -> dict[str, Any]:
+        return {"Running": False, "ExitCode": self.code}
+
+
+@pytest.mark.parametrize(
+    ("engine", "why"),
+    [
+        (Exiting(0), ""),
+        (Exiting(3), "`pre_stop`: flush failed with 3"),
+        (Exiting(137), "`pre_stop`: flush ended with its container or was killed"),
+        (Cutting("exec_create", range(100)), "`pre_stop`: flush was broken off: no answer"),
+        (Saving(), "`pre_stop` did not end within `stop_grace_period`"),
+    ],
+)
+def test_the_first_failure_before_a_stop_is_told(engine: Any, why: str) -> None:
+    labels = {LABEL_PRE_STOP: '[{"command": ["flush"]}, {"command": ["leave"]}]'}
+    assert run(before_stop(engine, "c1", labels, 10)) == why

@@ -229,9 +229,15 @@ def test_a_task_that_has_obeyed_an_unknown_order_to_stop_has_not_completed() -> 
 
 @pytest.mark.parametrize(
     ("rules", "code", "message", "more"),
-    [(3, 137, "killed", "; killed"), (3, 137, "", ""), (3, 0, "other", ""), (2, 137, "killed", "")],
+    [
+        (3, 137, "killed", "; killed"),
+        (3, 137, "", ""),
+        (3, 0, "hook", "; hook"),
+        (2, 0, "hook", ""),
+        (2, 137, "killed", ""),
+    ],
 )
-def test_the_event_of_a_stop_says_that_the_task_was_killed(rules, code, message, more):
+def test_the_event_of_a_stop_says_what_went_wrong(rules, code, message, more):
     task = a_task(1, node="n1", desired=Desired.STOP, stop_reason="scaled to 0")
     state = a_state_with(a_service(), task)
     state.rules = rules

@@ -13,7 +13,7 @@ from typing import Any, Final, TypeVar
 import docker.errors
 import msgspec
 
-from agent.lifecycle import ENDED_IN_START
+from agent.lifecycle import ENDED_IN_START, EXIT_KILLED
 from agent.runtime.base import Running, RuntimeFailure
 from agent.runtime.containers.body import LABEL_PRE_STOP
 from agent.runtime.containers.engine import Engine
@@ -26,12 +26,15 @@ from orb.concurrency import run_until_first_ends
 from orb.container import Hook
 from orb.ids import Millis
 from orb.logs import Logger
+from orb.passwords import discreet
 from orb.work import Assignment
 
 HOOK_SECONDS_MAX: Final = 600
 """A command after the start that takes longer has failed, and so has the task."""
 ANSWER_BYTES_MAX: Final = 1_024
 """Earlier output of a failing command is discarded: its error comes last."""
+TOLD_CHARACTERS_MAX: Final = 150
+"""Earlier output of a failed `pre_stop` is only logged: an event has little room."""
 REPEAT_SECONDS: Final = (1, 2, 4)
 """The pauses before further attempts if the engine has not answered. Then the step has failed."""
 
@@ -116,39 +119,53 @@ async def _run_well(engine: Engine, container: str, hook: Hook) -> None:
 
 async def before_stop(
     engine: Engine, container: str, labels: Mapping[str, str], seconds: float | None = None
-) -> None:
+) -> str:
     """Run the commands in the container's labels, for at most *seconds* in each attempt. One that
-    fails does not delay the stop. One that the engine breaks off runs again."""
+    fails does not delay the stop. One that the engine breaks off runs again. Returns the first
+    failure, for users; empty: none."""
     try:
         left = [*_HOOKS.decode(labels.get(LABEL_PRE_STOP) or "[]")]
     except msgspec.DecodeError as error:  # of a newer agent: the container must stop all the same
         log.warning("the `pre_stop` commands of a container cannot be read", why=error)
-        return
+        return "`pre_stop` did not run: this agent cannot read it"
+    failures: list[str] = []
 
     async def attempt() -> None:
         async with asyncio.timeout(seconds):
             while left:
-                await _run_before_stop(engine, container, left[0])
+                failures.append(await _run_before_stop(engine, container, left[0]))
                 del left[0]
 
     try:
-        with contextlib.suppress(RuntimeFailure):  # each attempt has logged it
-            await _repeated(attempt)
+        await _repeated(attempt)
+    except RuntimeFailure as failure:  # each attempt has logged it
+        failures.append(_told(left[0], "was broken off", str(failure)))
     except TimeoutError:
         log.warning("`pre_stop` was ended after the grace period", container=container)
+        failures.append("`pre_stop` did not end within `stop_grace_period`")
+    return next(filter(None, failures), "")
 
 
-async def _run_before_stop(engine: Engine, container: str, hook: Hook) -> None:
-    """Raises RuntimeFailure(temporary=True) only."""
+async def _run_before_stop(engine: Engine, container: str, hook: Hook) -> str:
+    """How the command has failed; empty: it has not. Raises RuntimeFailure(temporary=True) only."""
     try:
         code, answer = await _run(engine, container, hook)
     except RuntimeFailure as failure:
         _log_failure(hook, -1, str(failure))
         if failure.temporary:
             raise
-    else:
-        if code:
-            _log_failure(hook, code, answer)
+        return _told(hook, "failed", str(failure))
+    if not code:
+        return ""
+    _log_failure(hook, code, answer)
+    if code == EXIT_KILLED:  # as is usual for a command that shuts the program down
+        return _told(hook, "ended with its container or was killed", answer)
+    return _told(hook, f"failed with {code}", answer)
+
+
+def _told(hook: Hook, how: str, answer: str) -> str:
+    last = " ".join(discreet(answer).split())[-TOLD_CHARACTERS_MAX:]
+    return f"`pre_stop`: {hook.command[0]} {how}: {last}".removesuffix(": ")
 
 
 def _log_failure(hook: Hook, code: int, why: str) -> None:
@@ -205,7 +222,9 @@ async def stop(
     loop = asyncio.get_running_loop()
     is_told = sent is not None and await _has_got(engine, found["Id"], sent, grace_ms)
     if not is_told:
-        await before_stop(engine, found["Id"], found["Labels"], grace_ms / 1_000)
+        why = await before_stop(engine, found["Id"], found["Labels"], grace_ms / 1_000)
+        if sent is not None:
+            sent.note_hook_failure(why)
     deadline = loop.time() + grace_ms / 1_000
     if not is_told:
         await send(engine, found["Id"], signal)

@@ -44,6 +44,22 @@ class SentSignal:
                 self._file.parent.mkdir(exist_ok=True)
                 self._file.write_text(start, encoding="ascii")
 
+    def note_hook_failure(self, why: str) -> None:
+        """Note how `pre_stop` has failed before the signal; empty: it has not."""
+        if self._file:
+            with suppress(OSError):
+                (file := self._file.with_suffix(".hook")).unlink(missing_ok=True)
+                if why:
+                    file.parent.mkdir(exist_ok=True)
+                    file.write_text(why, encoding="utf-8", errors="replace")
+
+    def hook_failure(self) -> str:
+        """How `pre_stop` has failed; empty: it has not. A full disk leaves an empty note."""
+        if self._file:
+            with suppress(OSError, ValueError):
+                return self._file.with_suffix(".hook").read_text("utf-8") or "`pre_stop` failed"
+        return ""
+
     def expire(self, grace_ms: Millis) -> None:
         """Delete a note that is older than the grace period. The program has had its time, and may
         have worked on since, as after a `leave` that was broken off. One from the future may be of
@@ -55,6 +71,7 @@ class SentSignal:
 
     def abandon(self) -> None:
         """Note that nobody continues the stop, if there was one."""
+        self.note_hook_failure("")
         if self._file:
             with suppress(OSError):
                 self._file.replace(self._file.with_suffix(".abandoned"))

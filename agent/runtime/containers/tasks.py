@@ -14,7 +14,7 @@ from typing import Any, Final
 
 import docker.errors
 
-from agent.runtime.base import RuntimeFailure
+from agent.runtime.base import Running, RuntimeFailure
 from agent.runtime.containers.body import (
     LABEL_CLUSTER,
     LABEL_DNS,
@@ -84,6 +84,11 @@ class TaskContainers:
         for task, known in self._ids.items():
             if known == identity and task not in self._signalled:
                 SentSignal(self._book, task).note_from_outside(signal, at)
+
+    def with_hook_failure(self, seen: Running) -> Running:
+        """The state of a container; for an ended one with the failure of its `pre_stop`."""
+        why = "" if seen.running else SentSignal(self._book, seen.task).hook_failure()
+        return replace(seen, hook_failure=why) if why else seen
 
     async def find(self, task: TaskId) -> Mapping[str, Any] | None:
         """The container of a task, as the engine lists it. Raises RuntimeFailure."""
