@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING, cast
 import pytest
 
 from agent.runtime.base import Running
-from agent.runtime.containers.observed import has_run_out, kills, remark_on_kills, with_cause
+from agent.runtime.containers.event_lines import has_run_out
+from agent.runtime.containers.observed import kills, remark_on_kills, with_cause
 from orb.ids import Millis, TaskId
 from tests.agent.test_stopped_from_outside import EngineWithEvents, events
 

@@ -35,8 +35,8 @@ ANEW = [*FIRST, (10, "pre_stop"), (10, "SIGINT"), (70, "SIGKILL")]
 class Slow(Listing):
     """An engine with a program that ends only by SIGKILL, and a `pre_stop` that fails at once."""
 
-    def __init__(self) -> None:
-        labels = {**LABELS, LABEL_PRE_STOP: '[{"command": ["flush"]}]'}
+    def __init__(self, **more: str) -> None:
+        labels = {**LABELS, **more, LABEL_PRE_STOP: '[{"command": ["flush"]}]'}
         super().__init__({**listed("task", 10), "Labels": labels})
         self.started_at = "2026-01-01T00:00:00.1Z"
         self.ends_at = 10_000
@@ -156,7 +156,7 @@ def test_only_an_abandoned_stop_is_followed_by_a_whole_one(
 STARTED_S = 1_767_225_600
 
 
-def hear(engine: Slow, data: Path, container: str, signal: int, after_s: int) -> TaskContainers:
+def hear(engine: Slow, data: Path, container: str, signal: object, after_s: int) -> TaskContainers:
     """Let one agent hear of a signal, so long after the start; return the next agent."""
     first, second = (
         TaskContainers(engine, OWNER, Images(engine), data / "volumes.json") for _ in range(2)
@@ -252,3 +252,13 @@ def test_the_next_agent_reports_a_failed_hook_unless_its_stop_was_given_up(tmp_p
     assert message() == "unhealthy; `pre_stop`: flush failed: no such program"
     SentSignal(book, TASK).abandon()
     assert message() == "unhealthy"
+
+
+@pytest.mark.parametrize("label", ["traces", "", "1", "HUP", "9" * 300], ids=lambda one: one[:6])
+def test_a_label_does_not_hide_a_stop_from_outside(tmp_path: Path, label: str) -> None:
+    engine = Slow(signal=label)
+    engine.ends_at = 20
+
+    run(hear(engine, tmp_path, "task", label, 5).stop(TASK, "SIGINT", Millis(1_000)))
+
+    assert engine.done == []

@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING, cast
 import pytest
 
 from agent.runtime.base import Running, RuntimeFailure
-from agent.runtime.containers.observed import EVENTS_KEPT, ended_alone, with_cause
+from agent.runtime.containers.event_lines import ended_alone, has_run_out
+from agent.runtime.containers.observed import EVENTS_KEPT, with_cause
 from orb.clock import SystemClock
 from orb.ids import Millis, TaskId
 
@@ -211,3 +212,15 @@ def test_an_old_end_does_not_wait_for_future_events() -> None:
     )
     asyncio.run(with_cause(Asked(events("die"), ""), old, is_limited=False))
     assert waits == [False]
+
+
+def test_a_label_is_not_taken_for_the_signal() -> None:
+    """Else a job that somebody had stopped counted as completed."""
+    assert not ended_alone(events("kill HUP", "die HUP"))
+    assert ended_alone(events("die HUP"))
+    assert not has_run_out(events("oom traces", "kill traces", "die traces"))
+    assert has_run_out(events("oom 9", "die 9"))
+
+
+def test_a_label_is_not_taken_for_the_action() -> None:
+    assert not ended_alone('{"Action":"oom","Actor":{"Attributes":{"Action":"die"}}}')

@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.engine import Engine
+from agent.runtime.containers.event_lines import reported_as
 from agent.runtime.containers.hooks import STOP_POLL_SECONDS, state_of
 from agent.runtime.containers.observed import millis_of
 from agent.runtime.containers.sent_signals import SentSignal
@@ -28,15 +29,15 @@ WAITING: Final = (
 
 
 async def outlives_them(
-    engine: Engine, identity: str, signal: str, grace_ms: Millis, sent: SentSignal
+    engine: Engine, found: Mapping[str, Any], signal: str, grace_ms: Millis, sent: SentSignal
 ) -> bool:
-    """Wait for the earlier stops of a container with this stop *signal*; return whether it still
-    needs one. Raises RuntimeFailure(temporary=True)."""
-    number = 0
+    """Wait for the earlier stops of a listed container with this stop *signal*; return whether it
+    still needs one. Raises RuntimeFailure(temporary=True)."""
+    identity, number = found["Id"], 0
     with suppress(RuntimeFailure):
         number = signal_number(signal)
     abandoned = sent.abandoned(grace_ms)
-    outside = sent.from_outside(number, max(grace_ms, OUTSIDE_MS_MAX))
+    outside = sent.from_outside(reported_as(number, found["Labels"]), max(grace_ms, OUTSIDE_MS_MAX))
     if not (abandoned.left_ms or outside.left_ms):
         return True
     loop = asyncio.get_running_loop()

@@ -10,7 +10,7 @@ from typing import Final
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.body import LABEL_OWNER, Owner
 from agent.runtime.containers.engine import Engine, closing
-from agent.runtime.containers.observed import UPDATED
+from agent.runtime.containers.event_lines import SIGNAL, actions_in, number_of
 from orb.ids import Millis
 from orb.logs import Logger
 
@@ -77,7 +77,7 @@ class Events:
         """Handle the events that are complete now; return whether a container has changed."""
         *lines, self._unread[:] = (bytes(self._unread) + told).split(b"\n")
         others = [line for line in lines if not self._take_signal(line)]
-        if any(UPDATED in line for line in others):
+        if any("update" in actions_in(line.decode(errors="replace")) for line in others):
             self.on_update()
         return bool(others)
 
@@ -85,6 +85,6 @@ class Events:
         with contextlib.suppress(ValueError, KeyError):
             if (event := json.loads(line))["Action"] == SIGNALLED:
                 actor, at = event["Actor"], Millis(event["timeNano"] // 1_000_000)
-                self.on_signal(actor["ID"], int(actor["Attributes"]["signal"]), at)
+                self.on_signal(actor["ID"], number_of(actor["Attributes"][SIGNAL]), at)
                 return True
         return False

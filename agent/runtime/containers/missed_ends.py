@@ -11,8 +11,8 @@ from typing import Final
 
 from agent.runtime.base import Running, RuntimeFailure
 from agent.runtime.containers.engine import Engine
+from agent.runtime.containers.event_lines import HARMLESS
 from agent.runtime.containers.hooks import send
-from agent.runtime.containers.observed import HARMLESS
 from agent.runtime.containers.streams import NOTICE_SECONDS_MAX, belongs, is_gone, reach_containerd
 from orb.clock import SystemClock
 from orb.ids import Millis

@@ -14,7 +14,7 @@ import datetime as dt
 import json
 import os
 import signal
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
@@ -26,6 +26,13 @@ from agent.runtime.base import STOP_GRACE_MS, Running, RuntimeFailure
 from agent.runtime.cgroups import ROOT
 from agent.runtime.containers.anonymous_volumes import kept_in, replica_of
 from agent.runtime.containers.engine import Engine, closing
+from agent.runtime.containers.event_lines import (
+    actions_in,
+    ended_alone,
+    has_died,
+    has_run_out,
+    was_forced,
+)
 from agent.runtime.containers.host_config import bound_ports, remark_on_routed
 from agent.runtime.containers.no_restarts import bar_start, end_restarts
 from agent.runtime.containers.plugin_volumes import folders_only_here
@@ -52,15 +59,6 @@ LATE_S: Final = 30
 EVENTS_BYTES_MAX: Final = 256 * 1024
 EVENTS_KEPT: Final = 256
 """The engine keeps this many events, of all containers, images and networks together."""
-DIED: Final = b'"Action":"die"'
-UPDATED: Final = b'"Action":"update"'
-_FORCED: Final = str(int(signal.SIGKILL))
-FORCED: Final = f'"signal":"{_FORCED}"'.encode()
-HARMLESS: Final = signal.SIGURG
-"""A signal that programs ignore."""
-_NOTICES: Final = (signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2, signal.SIGWINCH)
-"""Signals that tell programs to read their settings or to begin a new log file. Some images name
-one of them as their stop signal."""
 
 
 async def seen_of(
@@ -272,8 +270,8 @@ async def _is_out_of_memory(
     if not is_limited or running.exit_code != EXIT_KILLED:
         return False
     # A busy engine may set its flag only after it has shown the end.
-    told = await _events(engine, running, end - BEFORE_S, ends_with=FORCED)
-    return '"oom"' in told and has_run_out(told)
+    told = await _events(engine, running, end - BEFORE_S, is_enough=was_forced)
+    return "oom" in actions_in(told) and has_run_out(told)
 
 
 async def _is_stopped(engine: Engine, running: Running, end: int, stop_signal: str) -> bool | None:
@@ -293,16 +291,19 @@ async def _was_stopped(engine: Engine, running: Running, since: int, stop_signal
     """Whether something has stopped an ended container *since* then. If the event of its end is
     missing, the engine was restarted, or has dropped it because of many others; then the container
     probably ended by itself."""
-    told = await _events(engine, running, since, ends_with=DIED)
-    if DIED.decode() in told:
+    told = await _events(engine, running, since, is_enough=has_died)
+    if has_died(told):
         return not ended_alone(told, stop_signal)
     soon = SystemClock().now() // 1_000 + 1  # includes all events up to now
     everything = await _read_events(engine, {"since": "0", "until": str(soon)})
-    return len(everything) < EVENTS_BYTES_MAX and everything.count(b'"timeNano":') < EVENTS_KEPT
+    count = len(actions_in(everything.decode(errors="replace")))
+    return len(everything) < EVENTS_BYTES_MAX and count < EVENTS_KEPT
 
 
-async def _events(engine: Engine, running: Running, since: int, ends_with: bytes = b"") -> str:
-    """The events around the end of a container, one per line; up to the first with *ends_with*, or
+async def _events(
+    engine: Engine, running: Running, since: int, is_enough: Callable[[str], bool] | None = None
+) -> str:
+    """The events around the end of a container, one per line; until that *is_enough*, or
     else until AFTER_S after the end, or until now: the engine may have noted the end late."""
     end = (running.finished_at or 0) // 1_000
     now = SystemClock().now() / 1_000
@@ -313,7 +314,7 @@ async def _events(engine: Engine, running: Running, since: int, ends_with: bytes
         "until": f"{max(awaited, now):.3f}",
         "filters": json.dumps({"container": [running.container_id], "event": names}),
     }
-    return (await _read_events(engine, query, ends_with)).decode(errors="replace")
+    return (await _read_events(engine, query, is_enough)).decode(errors="replace")
 
 
 async def was_paused(engine: Engine, container: str, since: Millis) -> bool:
@@ -337,7 +338,9 @@ async def was_paused(engine: Engine, container: str, since: Millis) -> bool:
         return False
 
 
-async def _read_events(engine: Engine, query: Mapping[str, str], ends_with: bytes = b"") -> bytes:
+async def _read_events(
+    engine: Engine, query: Mapping[str, str], is_enough: Callable[[str], bool] | None = None
+) -> bytes:
     told = b""
     async with asyncio.timeout(READ_S):
         reader, writer = await engine.open("GET", "/events", query, None)
@@ -345,49 +348,9 @@ async def _read_events(engine: Engine, query: Mapping[str, str], ends_with: byte
             try:
                 while more := await reader.read(EVENTS_BYTES_MAX - len(told)):
                     told += more
-                    if ends_with and ends_with in told:
+                    if is_enough and is_enough(told.decode(errors="replace")):
                         break
             except OSError as error:
                 why = f"the Docker Engine closed the connection: {error}"
                 raise RuntimeFailure(why, temporary=True) from error
     return told
-
-
-def ended_alone(events: str, stop_signal: str = "") -> bool:
-    """Whether a container ended without a signal to stop, by its events, one per line. An engine
-    that was restarted has no events of containers that it stopped."""
-    sent = {_signal_of(event) for event in _read(events) if event.get("Action") == "kill"}
-    notices = {str(int(each)) for each in (*_NOTICES, HARMLESS)} - {_number(stop_signal)}
-    return DIED.decode() in events and sent <= notices
-
-
-def _number(name: str) -> str:
-    """The number of a signal, as engines write it in events: 1 for `SIGHUP`, `HUP` and `1`."""
-    known = signal.Signals.__members__
-    found = known.get(name.upper()) or known.get(f"SIG{name.upper()}")
-    return str(int(found)) if found else name
-
-
-def _signal_of(event: Mapping[str, Any]) -> str:
-    """The number of the signal in an event; empty: none."""
-    return _number(str(event.get("Actor", {}).get("Attributes", {}).get("signal", "")))
-
-
-def _read(events: str) -> Iterator[Mapping[str, Any]]:
-    """The events, one per line; a truncated one is skipped."""
-    for line in events.splitlines():
-        with contextlib.suppress(ValueError):
-            yield json.loads(line)
-
-
-def has_run_out(events: str) -> bool:
-    """Whether a container ended for lack of memory, by the events around its end, one per line: the
-    kernel may have killed one process just before the engine killed all others."""
-    has_ended, cause = False, ""
-    for event in _read(events):
-        action = event.get("Action")
-        is_forced = _signal_of(event) == _FORCED
-        if action == "oom" or (action == "kill" and is_forced):
-            cause = action
-        has_ended |= action == "die"
-    return cause == "oom" or not (has_ended or cause)

@@ -168,7 +168,7 @@ class TaskContainers:
             signal = signal or await own_signal(self._engine, self._images, found)
             self._signalled.add(task)
             earlier = SentSignal(self._book, task)
-            if await outlives_them(self._engine, found["Id"], signal, grace_ms, earlier):
+            if await outlives_them(self._engine, found, signal, grace_ms, earlier):
                 await stop(self._engine, found, signal, grace_ms, SentSignal(book, task))
 
     def _end_stop(self, task: TaskId) -> None:
