@@ -34,6 +34,8 @@ def note_recovery(state: State, stamp: Stamp, command: NoteRecovery) -> Answer:
         return Refused(f"the recovery {command.identity} is known already")
     state.recoveries = (*state.recoveries, command.identity)[-RECOVERIES_MAX:]
     found_volumes.note_known(state)
+    # Watches resume after the number of an event that may be lost. Time grows faster than those.
+    state.events_seen = max(state.events_seen, stamp.now)
     told = "the cluster was recovered: agents that connect refuse the former servers from now on"
     events.record(state, stamp, RECOVERED, told)
     return Applied()

@@ -8,6 +8,7 @@ from controlplane.state import blobs, blocks, claims, indexes, service_addresses
 from controlplane.state.choices import is_as_declared
 from controlplane.state.commands import COPIES_MAX
 from controlplane.state.diffs import by_name
+from controlplane.state.identity import RECOVERED
 from controlplane.state.releases import ENDS_STEPS_RULES
 from controlplane.state.shares import is_in_steps
 from controlplane.state.tables import (
@@ -18,6 +19,7 @@ from controlplane.state.tables import (
     RELEASES_PER_APP_MAX,
     TASKS_MAX,
     App,
+    Event,
     Replica,
     State,
     Task,
@@ -201,12 +203,18 @@ def _claims(state: State) -> Iterator[str]:
             yield f"app {app.key}: {clash}"
 
 
+def _follows(event: Event, number: int) -> bool:
+    """Only a recovery skips numbers."""
+    return event.sequence > number if event.kind == RECOVERED else event.sequence == number + 1
+
+
 def _bounds(state: State) -> Iterator[str]:
     if len(state.events) > EVENTS_MAX:
         yield "too many events"
     numbers = [event.sequence for event in state.events]
-    first = state.events_seen - min(state.events_seen, EVENTS_MAX) + 1
-    if numbers != list(range(first, state.events_seen + 1)):
+    first = numbers[0] if len(numbers) == EVENTS_MAX else 1
+    before = [first - 1, *numbers]
+    if before[-1] != state.events_seen or not all(map(_follows, state.events, before)):
         yield "the events are not numbered without gaps"
     lasting = [event.sequence for event in state.lasting]
     if lasting != sorted({number for number in lasting if number < first}):

@@ -44,3 +44,14 @@ def test_the_oldest_recovery_is_dropped_at_the_limit() -> None:
     recover(state, "new")
 
     assert state.recoveries == (*names[1:], "new")
+
+
+def test_events_after_a_restore_have_higher_numbers_than_the_lost_ones() -> None:
+    """Else `events --watch` left them out."""
+    state = State()
+    name(state, "one")
+    backup = list(chunks(state))
+    for now in (NOW, NOW + 60_000):
+        state = restored(backup)
+        apply(state, Entry(command=NoteRecovery(identity="a"), now=now), 2)
+        assert [event.sequence for event in state.events] == [1, now + 1]
