@@ -152,6 +152,11 @@ async def report_result(
             warn_of_untried(known)
         case "superseded":
             newest = max(view.number for view in known.releases or ())
+            if newest < known.number:
+                raise Conflict(
+                    f"{name} is gone: the servers were restored, or the app was deleted meanwhile",
+                    remedy=f"it is at release {newest} now: see `orbctl get releases {known.app}`",
+                )
             raise Conflict(
                 f"{name} was replaced by release {newest} before it was done",
                 remedy=f"see it with `orbctl get releases {known.app}`",

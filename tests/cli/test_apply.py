@@ -840,3 +840,14 @@ def test_the_last_words_of_a_job_are_read_while_it_runs(
     cluster.steps.append(removed)
     result = orbctl("apply")
     assert "  last lines of web/1:\n    | no such table\n  →" in result.stderr
+
+
+def test_a_restore_does_not_count_as_a_newer_release(orbctl: Orbctl, cluster: FakeCluster) -> None:
+    _rolling(cluster)
+    cluster.steps.append(lambda after: setattr(after, "releases", [a_release_view(1)]))
+    result = orbctl("apply")
+    why = "the servers were restored, or the app was deleted meanwhile"
+    assert (result.exit_code, result.stderr.splitlines()[-2]) == (
+        1,
+        f"error: release 2 of shop is gone: {why}",
+    )
