@@ -14,7 +14,12 @@ from controlplane.api.traffic import troubles_of_node
 from controlplane.api.unreached_nodes import unreached_nodes
 from controlplane.reconcilers.arrivals import Arrival
 from controlplane.reconcilers.delay_reasons import why_no_version_starts
-from controlplane.reconcilers.drain import is_awaited, why_it_is_kept, why_successor_fails
+from controlplane.reconcilers.drain import (
+    is_awaited,
+    jobs_until,
+    why_it_is_kept,
+    why_successor_fails,
+)
 from controlplane.reconcilers.replica_tasks import is_over, place_of
 from controlplane.reconcilers.replicas import kept_as_surplus
 from controlplane.scheduler.process_nodes import PROCESSES
@@ -79,7 +84,7 @@ def node_view(look: Look, node: Node, peers_max: int | None = None) -> NodeView:
         proxy_late=node.name in look.proxies.late,
         troubles=troubles_of_node(look.proxies, node.name),
         jobs=tuple(f"{task.replica.app}.{task.replica.name}" for task in awaited_jobs(look, node)),
-        jobs_until=node.jobs_until,
+        jobs_until=jobs_until(node, look.jumps),
         obstacles=tuple(obstacles(look, node)),
         blocks=node.blocks,
         without_blocks=why_without_blocks(look.state, node),

@@ -6,6 +6,7 @@ from functools import partial
 from itertools import islice
 from typing import Final
 
+from controlplane.clock_jumps import ClockJumps
 from controlplane.reconcilers.avoided_nodes import nodes_to_avoid
 from controlplane.reconcilers.braked import cannot_stop
 from controlplane.reconcilers.dependencies import starts_no_tasks
@@ -44,8 +45,8 @@ from controlplane.state.last_tasks import (
     without_outlived,
 )
 from controlplane.state.records import Cause
-from controlplane.state.tables import Service, Task
-from orb.ids import ReplicaKey, ServiceKey
+from controlplane.state.tables import Node, Service, Task
+from orb.ids import Millis, ReplicaKey, ServiceKey
 from orb.lifecycle import Availability, TaskState
 
 
@@ -69,9 +70,17 @@ def is_awaited(survey: Survey, task: Task) -> bool:
         return False
     if not runs_once(service.spec) or not survey.is_leaving(task):
         return False
-    until = node.jobs_until
+    until = jobs_until(node, survey.view.jumps)
     is_due = until is not None and survey.now >= max(until, informed_at(survey))
     return not (is_due and node.availability is Availability.DRAINING)
+
+
+def jobs_until(node: Node, jumps: ClockJumps) -> Millis | None:
+    """When a drain stops running jobs too. Time that the clock has skipped does not count."""
+    if node.jobs_until is None or node.job_timeout_ms is None:
+        return node.jobs_until
+    began = Millis(node.jobs_until - node.job_timeout_ms)
+    return Millis(jumps.shifted(began) + node.job_timeout_ms)
 
 
 _AT_WORK: Final = frozenset({TaskState.STARTING, TaskState.RUNNING})

@@ -26,6 +26,8 @@ NODES_MAX: Final = 20_000
 """Nodes in a cluster; one more cannot join."""
 JOBS_RULES: Final = 2
 """Since these rules, a drain can have a time limit for jobs."""
+JOB_TIMEOUT_RULES: Final = 3
+"""Since these rules, a node keeps the length of that limit."""
 BRAKED_RULES: Final = 3
 """Since these rules, a release keeps the time for which the brake has held."""
 LABELS_PER_NODE_MAX: Final = 200
@@ -117,6 +119,9 @@ def set_availability(state: State, stamp: Stamp, command: SetAvailability) -> An
     changed = replace(node, availability=command.availability)
     if state.rules >= JOBS_RULES:
         changed = replace(changed, jobs_until=_jobs_until(stamp, node, command))
+    if state.rules >= JOB_TIMEOUT_RULES and changed.jobs_until != node.jobs_until:
+        length = None if changed.jobs_until is None else command.job_timeout_ms
+        changed = replace(changed, job_timeout_ms=length)
     if changed == node:
         return Applied(changed=False)
     indexes.put_node(state, changed)

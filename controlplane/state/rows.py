@@ -185,6 +185,8 @@ class Node:
     joined_at: Millis
     jobs_until: Millis | None = None
     """During a drain: when running jobs are stopped too; None for never."""
+    job_timeout_ms: Millis | None = None
+    """How long before *jobs_until* that limit was set. Since rules 3."""
     squeezed: bool = False
     """Whether its machine now has less capacity than its tasks reserve."""
     left: tuple[str, ...] = ()

@@ -6,9 +6,10 @@ import pytest
 
 from controlplane.clock_jumps import SKIPPED_MAX, ClockJumps
 from controlplane.raft.log import Role
+from controlplane.state.commands import SetAvailability
 from orb.ids import Millis
-from orb.lifecycle import ReleaseStatus, TaskState
-from orb.spec import UpdateConfig
+from orb.lifecycle import Availability, ReleaseStatus, TaskState
+from orb.spec import Mode, UpdateConfig
 from orb.traffic import RolloutSpec
 from orb.work import Report
 from tests.factories import NOW
@@ -142,3 +143,21 @@ def test_a_new_leader_whose_clock_is_behind_takes_no_stored_time_for_recent():
         assert ages_s == pytest.approx([HOUR_S, HOUR_S - 60], abs=1)
 
     play(scene)
+
+
+@pytest.mark.parametrize(("before_s", "during_s"), [(0, 0), (HOUR_S, 0), (0, 100), (0, HOUR_S)])
+def test_a_job_has_the_whole_time_limit_of_a_drain(before_s, during_s):
+    toy = Toy()
+    toy.apply_app(web(replicas=1, rollout=None, mode=Mode.REPLICATED_JOB))
+    toy.run(5)
+    [job] = toy.state.tasks.values()
+    drain = SetAvailability(node=job.node, availability=Availability.DRAINING)
+    toy.jump(before_s)
+    toy.do(replace(drain, job_timeout_ms=Millis(300_000)))
+    toy.run(50, 10_000)
+    toy.jump(during_s)
+    toy.do(drain)
+    toy.run(240, 10_000)
+    assert toy.state.tasks[job.id].wanted
+    toy.run(20, 10_000)
+    assert not toy.state.tasks[job.id].wanted

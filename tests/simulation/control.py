@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from random import Random
 from typing import TYPE_CHECKING, Final
 
+from controlplane.clock_jumps import ClockJumps
 from controlplane.dispatcher.assignments import (
     assignment,
     difference,
@@ -86,8 +87,7 @@ class Control:
         decide: Decide = decide,
     ) -> None:
         self.machines = [Machine(State()) for _ in range(SERVERS)]
-        self.entries = 0
-        self.reigns = 0
+        self.entries = self.reigns = 0
         self.leads, self.tick_ms = False, TICK_MS
         self.ahead_ms = 0
         """How far the leader's clock is ahead of the true time."""
@@ -100,7 +100,7 @@ class Control:
         """Returns the tasks of silent nodes that other nodes have reached."""
         self._scheduler = Scheduler()
         self._gains: Mapping[TaskId, Gain] = {}
-        self._leading_since = clockwork.now
+        self._leading_since, self._jumps = clockwork.now, ClockJumps()
         self._heard: dict[NodeName, Millis] = {}
         self._sessions: dict[NodeName, Session] = {}
         self._numbers = 0
@@ -151,9 +151,16 @@ class Control:
         self.reigns += 1
         self.leads = True
         self._leading_since = self.now
+        self._jumps = ClockJumps().with_jump(min(0, self.now - self.state.latest), self.now)
         self.desk.begin(self.state)
         self._trace.add(f"reign {self.reigns} begins")
         self._look_soon()
+
+    def jump(self, jump_ms: int) -> None:
+        """Let the leader's clock jump so far that it watches its nodes anew."""
+        self.ahead_ms += jump_ms
+        self._leading_since, self._jumps = self.now, self._jumps.with_jump(jump_ms, self.now)
+        self._heard.clear()
 
     def fall(self) -> None:
         """Remove the leader and everything that only it had in memory."""
@@ -197,6 +204,7 @@ class Control:
             reached=self.reached(),
             leading_since=self._leading_since,
             watching_since=self._leading_since,
+            jumps=self._jumps,
             traffic=self.measure(),
             gains=self._gains,
         )

@@ -1,0 +1,24 @@
+"""The simulated leader knows of its clock what the real one does."""
+
+from controlplane.clock_jumps import ClockJumps
+from controlplane.state.own_commands import Happened
+from tests.simulation.world import World
+
+
+def test_decisions_get_the_jumps_of_this_leader() -> None:
+    seen = []
+    world = World(0, 1, lambda view, _: seen.append(view.jumps) or ())
+    control, world.faults.active = world.control, False
+    world.start()
+    before = control.now
+    control.jump(60_000)
+    world.run(2_000)
+    assert seen[-1].skipped == ((before, before + 60_000),)
+
+    control.commit(Happened(kind="test", message="now"), "ann")
+    control.fall()
+    control.ahead_ms = 0
+    control.lead()
+    began = control.now
+    world.run(2_000)
+    assert seen[-1] == ClockJumps(set_back_to=began, set_back_from=began + 60_000)
