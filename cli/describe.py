@@ -43,6 +43,7 @@ from orb.cluster import (
     ServiceView,
     TrafficView,
 )
+from orb.command_words import quoted
 from orb.contents import FileKind
 from orb.errors import InvalidInput
 from orb.passwords import discreet, hidden
@@ -244,8 +245,8 @@ def _spec(service: ServiceSpec) -> Iterator[str]:
         "Declared",
         [
             ("image is", container.image_digest),
-            ("entrypoint", discreet(" ".join(container.entrypoint or ()))),
-            ("command", discreet(" ".join(container.command or ()))),
+            ("entrypoint", _command(container.entrypoint or ())),
+            ("command", _command(container.command or ())),
             ("environment", _variables(container.environment)),
             ("reserves", f"{cpus(needs.milli_cpus / 1000)} cpus, {memory(needs.memory_bytes)}"),
             ("limits", ", ".join(word for word in limited if word)),
@@ -255,7 +256,7 @@ def _spec(service: ServiceSpec) -> Iterator[str]:
             ),
             ("configs", _files(container, FileKind.CONFIG)),
             ("secrets", _files(container, FileKind.SECRET)),
-            ("health", discreet(" ".join(task.healthcheck.test)) if task.healthcheck else ""),
+            ("health", _command(task.healthcheck.test) if task.healthcheck else ""),
             ("placement", ", ".join(task.placement.constraints)),
             ("after", ", ".join(dependency.service for dependency in service.depends_on)),
         ],
@@ -322,3 +323,7 @@ def _peer_facts(peer: MeshPeerView, way: str) -> Iterator[str]:
             if seconds is None
             else f"last handshake {duration(seconds * 1000)} ago"
         )
+
+
+def _command(words: tuple[str, ...]) -> str:
+    return discreet(" ".join(quoted(words)))

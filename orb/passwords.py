@@ -12,10 +12,13 @@ _SO_NAMED: Final = (
     r"[\w.-]*(?:pass(?:w(?:or)?d|phrase)?|pwd|secret|token|credentials?|masterauth|api[-_]?key)"
 )
 _IN_NAMES: Final = "pass pwd secret token credent masterauth key"
-_CUT: Final = r"(?=…(?: -> |; |$))"
+_CUT: Final = r"(?=…(?: -> |; |[ ;>-]{1,3}…$|$))"
 """Where the changes of a release cut a long command."""
-_VALUE: Final = rf"""(?:\\?"[^"]*?(?:"|{_CUT})|'[^']*?(?:'|{_CUT})|[^\s;&,"']+)"""
+_QUOTED: Final = rf"""(?:\\?"[^"]*?(?:"|{_CUT})|'[^']*?(?:'|{_CUT}))"""
 """Errors of the Docker Engine repeat a command with `\\` before its quotes."""
+_BARE: Final = r"""(?:\\[ ;&]|[^\s;&,"']|,(?![\s"']|$|[\w.-]++=))++"""
+"""A comma ends it only in a sentence, or before the next `name=`."""
+_VALUE: Final = rf"(?:{_QUOTED}|{_BARE}(?:(?<==)(?=.\S){_QUOTED})?)"
 _SENTENCE: Final = (
     r"(?-i:(?:(?:is|are|was) (?:required|missing|empty|invalid|deprecated|not)"
     r"|(?:must|cannot) (?:be|not)|(?:requires|needs|expects) an?|(?:option|flag) (?:is|requires))"
@@ -48,15 +51,16 @@ _FORMS: Final = (
     ("key", rf"(?i)(\b(?:x-api-key: ?|(?:account|sharedaccess)key=)){_VALUE}"),
     ("sqlcmd", _after(r"sqlcmd\b", " -P ?")),
     ("ldap", _after(r"ldap(?:search|whoami)\b", " -w ")),
-    ("curl", _after(r"curl\b", rf"{_USER}[^\s:\"']*:", r"[^\s;&,\"']+")),
+    ("curl", _after(r"curl\b", rf"{_USER}[^\s:\"']*:", _BARE)),
     ("curl", _after(r"curl\b", rf"{_USER}'[^:']*:", rf"(?:(?!{_CUT})[^'])+")),
     ("curl", _after(r"curl\b", rf"{_USER}\"[^:\"]*:", rf"(?:(?!{_CUT})[^\"])+")),
     ("password dent", rf"(?i)(\b(?:password|identified by) )(?=[\"']){_VALUE}"),
     ("author", rf"(?i)(\bauthorization:(?!{_DENIED}) ?(?:\w+ )?){_VALUE}"),
-    ("@", r"(://[^\s/:]*+:)[^\s/?,\"']+(?=@)"),  # with `@` in the user or the password
+    ("@", r"(://[^\s/:]*+:)[^\s/?\"']+(?=@)"),  # with `@` in the user or the password
     ("@", r"(?<!\S)([^\s:]*+:)(?!//)\S+(?=@(?:tcp[46]?|unix)?\()"),  # MySQL's driver for Go
     (_IN_NAMES, rf'(?i)("{_SO_NAMED}" ?: ?")(?:(?!{_CUT})[^"\\]|\\.)++'),
-    ("…", rf"(://[^\s/:\[]*+:)[^\s/@…]++{_CUT}"),  # without its `@`; it may be a port
+    ("…", rf"(://[^\s/:\[]*+:)[^\s/…]++{_CUT}"),  # without its last `@`; it may be a port or host
+    ("…", rf"(://[^\s/:\[@]*+:)(?!\d+[/,;?])[^\s@…]{{1,200}}+{_CUT}"),  # with `/`
 )
 """Text before a password in commands, connection strings, SQL, JSON and HTTP headers. A pattern is
 tried only if the text has one of the words before it: looking for those is much faster."""

@@ -10,6 +10,7 @@ from controlplane.api.reading import Parts, Reading
 from controlplane.dispatcher.relays import ExecRelay
 from controlplane.edge import Context
 from controlplane.state.tables import Task
+from orb.command_words import quoted
 from orb.concurrency import run_until_first_ends
 from orb.errors import Conflict, InvalidInput, Unavailable
 from orb.logs import Logger
@@ -64,11 +65,13 @@ async def execute(
 
 def log_command(task: Task, author: str, words: Sequence[str]) -> None:
     """Log the command, without passwords that can be recognised."""
-    # The words are searched first, because quoting them splits a quoted password within a script.
-    shown = [
-        discreet(word) if len(word) <= LOGGED_CHARACTERS_MAX else f"({len(word)} characters)"
+    kept = [
+        word if len(word) <= LOGGED_CHARACTERS_MAX else f"({len(word)} characters)"
         for word in words[:LOGGED_WORDS_MAX]
     ]
+    # A script is searched first, because quoting it splits a quoted password within.
+    pairs = zip(kept, quoted(kept), strict=True)
+    shown = [shlex.quote(discreet(word)) if word == marked else marked for word, marked in pairs]
     more = len(words) - len(shown)
     log.info(
         "a user runs a command in a task",
@@ -77,7 +80,7 @@ def log_command(task: Task, author: str, words: Sequence[str]) -> None:
         replica=task.replica.name,
         node=task.node,
         by=author,
-        command=discreet(shlex.join(shown)) + (f" and {more} more words" if more else ""),
+        command=discreet(" ".join(shown)) + (f" and {more} more words" if more else ""),
     )
 
 

@@ -18,6 +18,8 @@ CHANGE_CHARACTERS_MAX: Final = 200
 """The longest line; a longer one is cut."""
 NETWORKS_RULES: Final = 3
 """Since these rules, a release names the changed settings of a network or an ingress."""
+QUOTES_RULES: Final = 3
+"""Since these rules, the words of a changed command have quotes."""
 
 _DEFAULT: Final = "default"
 _FILES: Final = "files"
@@ -153,7 +155,7 @@ def _of_leaf(leaf: _Leaf, old: ContainerSpec, new: ContainerSpec, rules: int) ->
     elif rules >= NETWORKS_RULES and leaf.field == "ingress":
         yield from _of_ingress(leaf)
     else:
-        yield _told(leaf)
+        yield _told(leaf, quotes=rules >= QUOTES_RULES)
 
 
 def _named_policy(old: ServiceSpec, new: ServiceSpec) -> Iterator[str]:
@@ -250,11 +252,11 @@ def _by_place(files: tuple[Grant, ...]) -> dict[str, Grant]:
     return {f"{one.kind.word} {one.name} at {one.target}": one for one in files}
 
 
-def _told(leaf: _Leaf) -> str:
+def _told(leaf: _Leaf, *, quotes: bool = False) -> str:
     """The line for a difference, like `replicas 3 -> 5`; hides long, similar or secret values."""
     path, field, old, new = leaf
     if not path.startswith(_HIDDEN) and not is_dataclass(old) and not is_dataclass(new):
-        before, after = wording.value(field, old), wording.value(field, new)
+        before, after = (wording.value(field, one, quotes=quotes) for one in (old, new))
         if before != after:
             return f"{path} {before} -> {after}"
     return f"{path} {_verb(old, new)}"

@@ -27,6 +27,8 @@ NAMES_PER_EVENT_MAX: Final = 5
 """Replicas in one message; the rest are counted."""
 DELETED_FIRST_RULES: Final = 3
 """Since these rules, old events of deleted apps are dropped before others."""
+MARKS_CUT_RULES: Final = 3
+"""Since these rules, a cut message ends with `…`, by which the rest of a password is known."""
 _FLEETING: Final = ("task.", "traffic.", "autoscale.")
 
 
@@ -50,6 +52,8 @@ NOTHING: Final = About()
 
 def record(state: State, stamp: Stamp, kind: str, message: str, about: About = NOTHING) -> None:
     """Store an event; drops the oldest at the limit."""
+    if len(message) > EVENT_CHARACTERS_MAX and state.rules >= MARKS_CUT_RULES:
+        message = f"{message[: EVENT_CHARACTERS_MAX - 1].removesuffix('…')}…"
     state.events_seen += 1
     event = Event(
         sequence=state.events_seen,

@@ -5,7 +5,8 @@ from dataclasses import fields
 from enum import IntEnum
 from typing import Any, Final, cast
 
-from orb.container import Ulimit
+from orb.command_words import quoted
+from orb.container import Hook, Ulimit
 from orb.spec import Condition, Dependency, Mount, MountKind, Port, Protocol, PublishMode
 from orb.traffic import Ingress
 
@@ -39,10 +40,19 @@ def key(field: str) -> str:
     return next((field.removesuffix(unit) for unit in _UNITS if field.endswith(unit)), field)
 
 
-def value(field: str, what: object) -> str:
-    """The value of a field as in a manifest, on one line, cut if it is long."""
-    text = " ".join(_text(field, what).split())
+def value(field: str, what: object, *, quotes: bool = False) -> str:
+    """The value of a field as in a manifest, on one line, cut if it is long. With *quotes*, the
+    words of commands get those that they need."""
+    text = " ".join(_text(field, _with_quotes(field, what) if quotes else what).split())
     return text if len(text) <= TEXT_CHARACTERS_MAX else f"{text[:TEXT_CHARACTERS_MAX]}…"
+
+
+def _with_quotes(field: str, what: object) -> object:
+    if isinstance(what, Hook):
+        return " ".join(quoted(what.command))
+    if not isinstance(what, tuple):
+        return what
+    return tuple(quoted(what) if field in _IN_ONE_LINE else (_with_quotes("", one) for one in what))
 
 
 def _text(field: str, what: object) -> str:

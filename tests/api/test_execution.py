@@ -37,3 +37,11 @@ def test_a_long_script_does_not_hold_up_the_server() -> None:
     configure(LogLevel.INFO, LogFormat.TEXT)
     assert "sh -c '(90000 characters)' x x" in written.getvalue()
     assert "x x and 103 more words" in written.getvalue()
+
+
+def test_no_part_of_a_password_with_separators_is_logged() -> None:
+    written = io.StringIO()
+    configure(LogLevel.INFO, LogFormat.TEXT, written)
+    log_command(a_task(1, node="n1"), "user:ann", ["mysql", "-pa&b", "--password=c d", "shop"])
+    configure(LogLevel.INFO, LogFormat.TEXT)
+    assert "mysql -p*** --password=*** shop" in written.getvalue()

@@ -4,8 +4,15 @@ import time
 
 import pytest
 
-from controlplane.state import wording
+from controlplane.state import diffs, wording
+from controlplane.state.apply import apply
+from controlplane.state.commands import Entry
+from controlplane.state.own_commands import Happened
+from controlplane.state.tables import State
+from orb.container import Hook
 from orb.passwords import discreet
+from orb.spec import AppSpec, ContainerSpec, ServiceSpec, TaskSpec
+from tests.factories import NOW
 
 
 @pytest.mark.parametrize(
@@ -50,6 +57,9 @@ def test_a_password_is_hidden_whatever_it_resembles(form: str, password: str) ->
     "command",
     [
         "celery -b redis://me:ZZZZZZ@db:6379/0",
+        "celery -b redis://me:ZZ@ZZ,Z@db:6379/0",
+        "celery -b redis://me:ZZ/ZZZ@db:6379/0",
+        r"x --password Z,Z\ Z\;Z",
         "mail smtp://me@example.com:ZZZZZZ@relay",
         'redis-server --requirepass "ZZZ ZZZ"',
         "PGPASSWORD='ZZZZZZ' psql",
@@ -73,3 +83,37 @@ def test_a_message_without_a_sign_of_a_password_is_not_searched() -> None:
         return time.process_time() - began
 
     assert 3 * seconds("") < seconds("password key author @ curl mysql mongo")
+
+
+def change(rules: int, **settings: object) -> str:
+    tasks = (TaskSpec(container=ContainerSpec(image="x", **each)) for each in ({}, settings))
+    old, new = (AppSpec(name="shop", services=(ServiceSpec(name="web", task=t),)) for t in tasks)
+    [line], _ = diffs.of_release(old, new, (), rules)
+    return line
+
+
+@pytest.mark.parametrize("password", ["Z Z", "Z,Z", "Z;Z", "Z&Z", "Z'Z", 'Z"Z', "Z=Z Z"])
+@pytest.mark.parametrize(
+    "form", ["x --requirepass {}", "x --password={}", "mysql -p{}", "curl -u me:{}", "env PWD={}"]
+)
+def test_a_password_is_hidden_to_the_end_of_its_word(form: str, password: str) -> None:
+    for length in range(40, wording.TEXT_CHARACTERS_MAX):
+        words = ("a" * length, *(word.format(password) for word in form.split()))
+        assert "Z" not in discreet(change(3, command=words))
+        assert "Z" not in discreet(change(3, pre_stop=(Hook(command=words),)))
+
+
+def test_words_get_quotes_only_under_new_rules_and_scripts_get_none() -> None:
+    words = ("sh", "-c", "PGPASSWORD=Z psql; ls", "a b")
+    assert [discreet(change(rules, command=words)) for rules in (2, 3)] == [
+        "web: command (none) -> sh -c PGPASSWORD=*** psql; ls a b",
+        "web: command (none) -> sh -c PGPASSWORD=*** psql; ls 'a b'",
+    ]
+
+
+def test_no_cut_of_an_event_shows_a_password() -> None:
+    state = State(rules=3)
+    for length in range(440, 500):
+        told = f"{'a' * length} --password 'ZZ Z… -> redis://me:ZZZ@db; more"
+        apply(state, Entry(command=Happened(kind="release.made", message=told), now=NOW), length)
+        assert "Z" not in discreet(state.events[-1].message)
