@@ -106,13 +106,9 @@ async def _until_stopped(
         if left and left != told:
             screen.draw([f"  {count(left, 'replica')} still stopping"])
         elif not left:
-            now = (
-                await client.services(Query(kind="services", environment=environment, app=app))
-                if told
-                else ()
-            )
-            if back := [view.name for view in now if view.name in services and view.desired]:
-                note(f"warning: scaled up or restored meanwhile: {', '.join(back)}")
+            back = services.intersection(view.service for view in found if view.ready)
+            if told and back:
+                note(f"warning: scaled up or restored meanwhile: {', '.join(sorted(back))}")
             elif told:
                 verb = "has" if len(services) == 1 else "have"
                 screen.say(f"{', '.join(sorted(services))} {verb} stopped")

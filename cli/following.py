@@ -151,16 +151,7 @@ async def report_result(
             _warn_of_traffic(known)
             warn_of_untried(known)
         case "superseded":
-            newest = max(view.number for view in known.releases or ())
-            if newest < known.number:
-                raise Conflict(
-                    f"{name} is gone: the servers were restored, or the app was deleted meanwhile",
-                    remedy=f"it is at release {newest} now: see `orbctl get releases {known.app}`",
-                )
-            raise Conflict(
-                f"{name} was replaced by release {newest} before it was done",
-                remedy=f"see it with `orbctl get releases {known.app}`",
-            )
+            raise _replaced(known, name)
         case "deleted":
             raise NotFound(f"{known.app} was deleted before release {known.number} was done")
         case "paused":
@@ -176,6 +167,14 @@ async def report_result(
             lines += await last_log_lines(client, known)
             lines += await _follow_rollback(client, known, screen, until)
             raise Failed(click.unstyle("\n  ".join(lines)), remedy=remedy_for_failure(known))
+
+
+def _replaced(known: ReleaseState, name: str) -> Conflict:
+    newest = max(view.number for view in known.releases or ())
+    how = f"was replaced by release {newest} before it was done"
+    if newest < known.number:
+        how = "is gone: the servers were restored, or the app was deleted meanwhile"
+    return Conflict(f"{name} {how}", remedy=f"see it with `orbctl get releases {known.app}`")
 
 
 def _warn_of_traffic(known: ReleaseState) -> None:

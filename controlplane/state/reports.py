@@ -124,7 +124,7 @@ def _seen(task: Task, seen: Report, stamp: Stamp) -> Task:
 
 
 def _why_stopped(state: State, task: Task) -> str:
-    """A stop that went wrong may have lost work, and only the event is left of a removed replica."""
+    """A faulty stop may have lost work, and only the event is left of a removed replica."""
     if state.rules >= STOP_MESSAGE_RULES and task.message:
         return f"{task.stop_reason}; {task.message}"
     return task.stop_reason

@@ -851,3 +851,18 @@ def test_a_restore_does_not_count_as_a_newer_release(orbctl: Orbctl, cluster: Fa
         1,
         f"error: release 2 of shop is gone: {why}",
     )
+
+
+def test_a_service_that_a_restore_brings_back_has_not_stopped(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    class Restored:
+        async def watch(self, _):
+            yield (a_replica_view(1, ready=False, state="stopping"),)
+            yield (a_replica_view(1),)
+
+    asyncio.run(_until_stopped(Restored(), "default", "shop", frozenset({"web"})))
+    assert tuple(capsys.readouterr()) == (
+        "  1 replica still stopping\n",
+        "warning: scaled up or restored meanwhile: web\n",
+    )

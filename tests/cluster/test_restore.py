@@ -1,5 +1,6 @@
 """Servers that continue with an older copy start nothing twice."""
 
+import asyncio
 import shutil
 from pathlib import Path
 
@@ -210,3 +211,21 @@ async def test_a_database_does_not_return_to_its_former_volume(tmp_path: Path) -
         await until_shown(cluster, "n2 has the volume on-n2", "status")
         await done(cluster, "apply", str(manifest))
         assert await lines(log, 3) == ["n1", "n2", "n2"]
+
+
+async def test_a_watch_of_events_goes_on_after_a_restore(tmp_path: Path) -> None:
+    with a_cluster(tmp_path, ("s1",)) as cluster:
+        await patiently(cluster.leader)
+        copy_running(tmp_path / "s1", tmp_path / "copy")
+        async with cluster.client() as client:
+            for number in range(10):
+                await client.set_secret("default", f"lost{number}", b"x")
+            watch = client.watch(Query(kind="events"))
+            await anext(watch)
+
+            await restore(cluster)
+
+            await until_shown(cluster, "cluster.recovered", "events")
+            async with asyncio.timeout(30):
+                first = await anext(views[0] async for views in watch if views)
+            assert first.kind == "cluster.recovered"

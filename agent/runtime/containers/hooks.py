@@ -24,7 +24,7 @@ from agent.runtime.containers.streams import Command, reach_containerd
 from orb.clock import SystemClock
 from orb.concurrency import run_until_first_ends
 from orb.container import Hook
-from orb.ids import Millis
+from orb.ids import Millis, TaskId
 from orb.logs import Logger
 from orb.passwords import discreet
 from orb.work import Assignment
@@ -220,11 +220,11 @@ async def stop(
     period, then kill it. A program that was *sent* the signal before only gets the period anew."""
     api = await engine.connect()
     loop = asyncio.get_running_loop()
-    is_told = sent is not None and await _has_got(engine, found["Id"], sent, grace_ms)
+    sent = sent or SentSignal(None, TaskId(0))
+    is_told = await _has_got(engine, found["Id"], sent, grace_ms)
     if not is_told:
         why = await before_stop(engine, found["Id"], found["Labels"], grace_ms / 1_000)
-        if sent is not None:
-            sent.note_hook_failure(why)
+        sent.note_hook_failure(why)
     deadline = loop.time() + grace_ms / 1_000
     if not is_told:
         await send(engine, found["Id"], signal)
@@ -233,8 +233,7 @@ async def stop(
             state = await state_of(engine, found["Id"])
             if not state.get("Running"):
                 return
-            if sent is not None:
-                sent.note(str(state.get("StartedAt", "")))
+            sent.note(str(state.get("StartedAt", "")))
         except RuntimeFailure as failure:
             if not failure.temporary:  # else go on: a new stop would send a second signal
                 raise
