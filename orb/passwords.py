@@ -16,8 +16,9 @@ _CUT: Final = r"(?=…(?: -> |; |[ ;>-]{1,3}…$|$))"
 """Where the changes of a release cut a long command."""
 _QUOTED: Final = rf"""(?:\\?"[^"]*?(?:"|{_CUT})|'[^']*?(?:'|{_CUT}))"""
 """Errors of the Docker Engine repeat a command with `\\` before its quotes."""
-_BARE: Final = r"""(?:\\[ ;&]|[^\s;&,"']|,(?![\s"']|$|[\w.-]++=))++"""
-"""A comma ends it only in a sentence, or before the next `name=`."""
+_BARE: Final = r"""(?:\\[ ;&]|[^\s;&,"']|,(?![\s"']|$|[\w.-]++=))+"""
+"""A comma ends it only in a sentence, or before the next `name=`. Python 3.11.2 would match the
+group wrongly with `++`."""
 _VALUE: Final = rf"(?:{_QUOTED}|{_BARE}(?:(?<==)(?=.\S){_QUOTED})?)"
 _SENTENCE: Final = (
     r"(?-i:(?:(?:is|are|was) (?:required|missing|empty|invalid|deprecated|not)"

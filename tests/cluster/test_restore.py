@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from cli.queries import Query
-from tests.cluster.harness import Cluster, a_cluster, patiently
+from tests.cluster.harness import PATIENCE_SECONDS, Cluster, a_cluster, patiently
 from tests.cluster.test_backup import copy_running, recovered
 from tests.cluster.test_upgrade import released  # noqa: F401 - a fixture
 
@@ -216,6 +216,9 @@ async def test_a_database_does_not_return_to_its_former_volume(tmp_path: Path) -
 async def test_a_watch_of_events_goes_on_after_a_restore(tmp_path: Path) -> None:
     with a_cluster(tmp_path, ("s1",)) as cluster:
         await patiently(cluster.leader)
+        manifest = tmp_path / "shop.yaml"
+        manifest.write_text(MIGRATION.format(log=tmp_path / "log"))
+        await done(cluster, "apply", "--detach", str(manifest))
         copy_running(tmp_path / "s1", tmp_path / "copy")
         async with cluster.client() as client:
             for number in range(10):
@@ -225,7 +228,6 @@ async def test_a_watch_of_events_goes_on_after_a_restore(tmp_path: Path) -> None
 
             await restore(cluster)
 
-            await until_shown(cluster, "cluster.recovered", "events")
-            async with asyncio.timeout(30):
+            async with asyncio.timeout(PATIENCE_SECONDS):
                 first = await anext(views[0] async for views in watch if views)
             assert first.kind == "cluster.recovered"

@@ -46,6 +46,7 @@ def test_an_error_keeps_its_words(message: str) -> None:
         ("x --secret {}", "hunter2"),
         ("x --apikey {}", "hunter2"),
         ("mariadb -p{}", "hunter2"),
+        ("o=password={0},token={0},uid=1", "a,b"),
         ("cqlsh -p {}", "hunter2"),
     ],
 )
