@@ -2,12 +2,18 @@
 
 from controlplane.clock_jumps import ClockJumps
 from controlplane.state.own_commands import Happened
+from controlplane.state.view import View
 from tests.simulation.world import World
 
 
 def test_decisions_get_the_jumps_of_this_leader() -> None:
     seen = []
-    world = World(0, 1, lambda view, _: seen.append(view.jumps) or ())
+
+    def decide(view: View, _: object) -> tuple[()]:
+        seen.append(view.jumps)
+        return ()
+
+    world = World(0, 1, decide)
     control, world.faults.active = world.control, False
     world.start()
     before = control.now
