@@ -13,6 +13,7 @@ from controlplane.api import (
     left_files,
     mesh,
     registries,
+    separate_copies,
     unconnected_networks,
 )
 from controlplane.api.closed_databases import kept_on
@@ -132,6 +133,7 @@ def _problems(look: Look, views: tuple[ServiceView, ...], wanted: Filter) -> Ite
         lambda: registries.problems(look.state, look.refusals),
         lambda: capacity.problems(look),
         *(partial(_of_service, look, survey, view) for view in views),
+        lambda: separate_copies.problems(look, wanted),
         lambda: left_files.problems(look, wanted),
         lambda: _of_majorities(look, views),
         lambda: _of_drains(look),
