@@ -23,7 +23,7 @@ from controlplane.api.services import service_view, services
 from controlplane.api.traffic import NO_PROXY, endpoint_views, kept_awake, without_proxy
 from controlplane.metrics.backlog import bounds_at
 from controlplane.reconcilers.dependencies import awaited
-from controlplane.reconcilers.recovery_wait import most_after_recovery
+from controlplane.reconcilers.recovery_wait import MAY_START_EMPTY, most_after_recovery
 from controlplane.scheduler import explain_task
 from controlplane.state import scaling
 from controlplane.state.agent_versions import has_first_agent
@@ -185,7 +185,7 @@ def _of_service(look: Look, service: Service) -> Iterator[str]:
         count = service.spec.replicas
         if look.why_data_waits and count < most and most_after_recovery(state, service) == count:
             yield f"after the recovery, a further replica {look.why_data_waits}"
-            yield "that replica starts empty if the node with its data is cordoned or missing"
+            yield MAY_START_EMPTY
     if unknown := look.unknown_lags.get(service.key):
         yield unknown
     yield from scaling.of_sidecar(state, service)

@@ -15,7 +15,9 @@ from controlplane.api.traffic import (
     traffic_view,
     troubles_of_service,
 )
+from controlplane.metrics.backlog import bounds_at
 from controlplane.reconcilers.dependencies import awaited, unmet
+from controlplane.reconcilers.recovery_wait import MAY_START_EMPTY, most_after_recovery
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.unhealthy import fail_together, likely_causes
 from controlplane.routing.derive import names_of
@@ -204,6 +206,21 @@ def why_not(seen: Survey, service: Service, count: Count) -> str:
 def is_in_trouble(view: ServiceView) -> bool:
     """Whether replicas are missing. A running update or job alone is no trouble."""
     return bool(view.message) and view.ready < view.desired
+
+
+def why_it_cannot_wake(look: Look, view: ServiceView) -> str:
+    """Why autoscaling may not give a sleeping service a replica after a recovery; else empty."""
+    key = ServiceKey(view.environment, view.app, view.name)
+    service = look.state.services.get(key) if look.why_data_waits and not view.desired else None
+    if service is None or service.spec.autoscale is None:
+        return ""
+    _, most = bounds_at(service.spec.autoscale, look.now)
+    if not most or most_after_recovery(look.state, service) != 0:
+        return ""
+    return (
+        f"it cannot wake: after the recovery, its first replica {look.why_data_waits}; "
+        f"{MAY_START_EMPTY}"
+    )
 
 
 def why_nowhere(look: Look, key: ServiceKey, view: ServiceView) -> str:

@@ -24,7 +24,7 @@ from controlplane.api.misplaced_replicas import why_misplaced
 from controlplane.api.nodes import listed, natural, obstacles
 from controlplane.api.paused_services import why_no_return
 from controlplane.api.rollouts import under_way
-from controlplane.api.services import is_in_trouble, services, why_nowhere
+from controlplane.api.services import is_in_trouble, services, why_it_cannot_wake, why_nowhere
 from controlplane.api.traffic import problems, refusal, unanswered
 from controlplane.api.unmoved_sidecars import why_unmoved
 from controlplane.dispatcher.cloned_machines import CLONE_WAITS_S, Twins
@@ -59,7 +59,7 @@ def status(look: Look, wanted: Filter) -> StatusView:
         leader=look.agreement.leader or "",
         servers=_servers(look),
         nodes=_node_counts(look),
-        services=_service_counts(views),
+        services=_service_counts(look, views),
         problems=_bounded(list(_problems(look, views, wanted)), "problems"),
         brake_since=look.state.brake_since,
         reserved=amounts(sum(reserved, Resources())),
@@ -104,8 +104,8 @@ def _node_counts(look: Look) -> dict[str, int]:
     }
 
 
-def _service_counts(views: tuple[ServiceView, ...]) -> dict[str, int]:
-    degraded = sum(map(is_in_trouble, views))
+def _service_counts(look: Look, views: tuple[ServiceView, ...]) -> dict[str, int]:
+    degraded = sum(is_in_trouble(view) or bool(why_it_cannot_wake(look, view)) for view in views)
     return {
         "total": len(views),
         "healthy": len(views) - degraded,
@@ -241,6 +241,8 @@ def _of_service(look: Look, survey: Survey, view: ServiceView) -> Iterator[str]:
         yield f"{_name(view)}: {refused}"
     if unknown := look.unknown_lags.get(key):
         yield f"{_name(view)}: {unknown}"
+    if asleep := why_it_cannot_wake(look, view):
+        yield f"{_name(view)}: {asleep}"
     if is_in_trouble(view):
         yield f"{_name(view)}: {view.message}"
         if key in look.state.services and (why := why_no_return(survey, look.state.services[key])):

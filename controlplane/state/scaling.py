@@ -304,6 +304,13 @@ def of_sidecar(state: State, service: Service) -> Iterator[str]:
         yield f"it {_as_many(owner)}, which autoscales"
 
 
+def scaled_sidecars(state: State, service: Service) -> list[Service]:
+    """The sidecars that have as many replicas as this autoscaling service."""
+    app, name = service.key.owner, service.key.service
+    owners = _owners(state, _specs_of(state, app)) if followers_of(state, service) else {}
+    return [state.services[ServiceKey(*app, one)] for one in owners if owners[one] == name]
+
+
 def followers_of(state: State, service: Service) -> Sequence[str]:
     """The services that join the containers of this one."""
     ties = state.ties.get(service.key.owner)
