@@ -1,6 +1,7 @@
 """Checks that users have what they requested after a period without faults."""
 
 from collections.abc import Container, Iterator, Mapping
+from itertools import permutations
 
 from controlplane.api.look import Filter, Look
 from controlplane.api.status import status
@@ -165,9 +166,38 @@ def untrue(control: Control, agents: Mapping[NodeName, Agent]) -> Iterator[str]:
     is_well = all(node.status is NodeStatus.READY for node in state.nodes.values())
     is_served = all(task.ready for task in state.tasks.values() if task.wanted)
     if is_well and is_served and not any(is_excused(state, app) for app in state.apps):
-        expected = _global_without_node(state) + _ended_servers(state)
+        expected = _global_without_node(state) + _ended_servers(state) + _split_volumes(state)
         problems = view.problems if len(view.problems) != expected else ()
         yield from (f"status complains: {problem}" for problem in problems)
+
+
+def _split_volumes(state: State) -> int:
+    """The number of volumes of which two services use different copies; `status` names each."""
+    found: set[tuple[AppKey, str]] = set()
+    replicated = (one for one in state.services.values() if not one.spec.is_global)
+    for few, many in permutations(replicated, 2):
+        count = few.spec.replicas
+        if few.key.owner != many.key.owner or not 0 < count <= many.spec.replicas:
+            continue
+        nodes = _last_nodes(state, few)
+        fine = [*nodes.values()] if count < many.spec.replicas else []
+        others = _last_nodes(state, many).items()
+        if any(at not in {*fine, nodes.get((n - 1) % count + 1, at)} for n, at in others):
+            mounts = few.spec.task.container.mounts
+            own = {one.source for one in mounts if not (one.volume and one.volume.external)}
+            found |= {(few.key.owner, one) for one in own & {*many.spec.task.local_volumes}}
+    return len(found)
+
+
+def _last_nodes(state: State, service: Service) -> dict[int, NodeName]:
+    """Where each replica has last run the newest version, by its number."""
+    return {
+        replica.key.number: task.node
+        for replica in state.replicas_in(service.key)
+        if replica.key.number <= service.spec.replicas
+        for task in state.tasks_in(replica.key)
+        if task.node and task.node in state.nodes and task.revision == service.revision
+    }
 
 
 def _global_without_node(state: State) -> int:
