@@ -5,13 +5,12 @@ They look like half-closed ones that are still in use, so they cannot be ended e
 does not help: HAProxy no longer watches a socket whose end it has read.
 """
 
-import contextlib
-import csv
 from collections.abc import Collection, Iterator
 from typing import Final
 
 from agent.network.base import ProxyFailure
 from agent.network.layout import Backend, Layout, service_of
+from agent.network.proxy.half_closed import REOPENED
 from agent.network.proxy.socket import MasterSocket
 from orb.ids import ServiceKey
 from orb.routes import Trouble
@@ -19,6 +18,9 @@ from orb.routes import Trouble
 REPORTED_FROM: Final = 0.9
 REPORTED_UNTIL: Final = 0.8
 """Parts of a limit. They differ because each change of a report is an event."""
+_HALF_CLOSED: Final = f"{REOPENED}.in"
+"""Each request in this frontend takes two more connections of the proxy. They count for all HTTP
+backends, since HAProxy cannot tell whose they are. That leaves each a third of its limit."""
 
 
 def places_in(layout: Layout) -> int:
@@ -33,24 +35,40 @@ def total(layout: Layout, limit: int) -> int:
     return limit + max(0, min(limit // 4, (limit - places_in(layout)) // 2))
 
 
-def request_rules(backend: Backend, limit: int) -> Iterator[str]:
+def request_rules(backend: Backend, limit: int, *, can_hold: bool) -> Iterator[str]:
     """Limit the open requests of an HTTP backend, since all hosts share the ports of the ingress.
     Calls have no limit: many of them share a connection."""
     if not backend.has_calls:
         why = 'content-type text/plain string "The service has too many open requests.\\n"'
         why += " hdr Connection close"  # or refused clients would use up the reserve
-        yield f"    http-request deny status 503 {why} if {{ be_conn ge {limit} }}"
+        if can_hold:
+            yield f"    http-request set-var(txn.inner) fe_conn({_HALF_CLOSED}),mul(2)"
+        used = "be_conn,add(txn.inner)" if can_hold else "be_conn"
+        yield f"    http-request deny status 503 {why} if {{ {used} ge {limit} }}"
 
 
 async def overloads(
     master: MasterSocket, layout: Layout, limit: int, before: Collection[Trouble]
 ) -> tuple[Trouble, ...]:
-    """The limits that the current worker has nearly reached; none if it does not answer."""
-    answers: list[str] = []
-    with contextlib.suppress(ProxyFailure):
+    """The limits that the current worker has nearly reached; *before* if it does not answer."""
+    try:
         workers = (await master.processes()).workers[:1]
         answers = await master.ask([f"@!{pid} show stat -1 3 -1" for pid in workers])
+    except ProxyFailure:
+        return tuple(before)
     return troubles_in("".join(answers), layout, limit, before)
+
+
+async def needs_new_worker(master: MasterSocket, limit: int) -> bool:
+    """Whether departing tasks hold many connections of the current worker. They may keep them for
+    minutes, and shut out the clients of their successors. A reload ends none, and the new worker
+    counts from zero. It has no departing tasks, so this does not repeat. Raises ProxyFailure."""
+    held = 0
+    for pid in (await master.processes()).workers[:1]:
+        leaving = (await master.worker(pid)).leaving
+        sessions = await master.sessions(pid, sorted({name for name, _ in leaving}))
+        held = sum(sessions.get(key, 0) for key in leaving)
+    return held >= limit // 4
 
 
 def troubles_in(
@@ -66,14 +84,25 @@ def troubles_in(
 
 
 def _used_parts(answer: str, layout: Layout, limit: int) -> Iterator[tuple[Trouble, float]]:
-    limited = {frontend.name for frontend in layout.frontends}
-    limited.update(name for name, one in layout.backends.items() if not one.has_calls)
-    why = f"it is near or at its limit of {limit:,} connections, beyond which clients wait or fail"
-    connections = 0
-    for row in csv.DictReader(answer.removeprefix("# ").splitlines()):
-        count = int(row.get("scur") or 0)
-        connections += count if row.get("svname") == "FRONTEND" else 0
-        if row.get("pxname") in limited:
-            yield Trouble(service=service_of(row["pxname"]), message=why), count / limit
+    """The whole proxy comes first: `status` shows only one problem of each node."""
+    header, _, rest = answer.partition("\n")
+    if "scur" not in (columns := header.split(",")):
+        return
+    at = columns.index("scur")
+    rows = (line.split(",", at + 1) for line in rest.splitlines())  # of 200 columns
+    counts = {(row[0], row[1]): int(row[at] or 0) for row in rows if len(row) > at}
+    connections = sum(count for (_, kind), count in counts.items() if kind == "FRONTEND")
     why = "its proxy is near or at its limit of connections, beyond which clients of all apps wait"
-    yield Trouble(service=ServiceKey("", "", ""), message=why), connections / total(layout, limit)
+    yield _trouble(ServiceKey("", "", ""), why), connections / total(layout, limit)
+    inner = 2 * counts.get((_HALF_CLOSED, "FRONTEND"), 0)
+    more = {frontend.name: 0 for frontend in layout.frontends}
+    more |= {one.name: inner * one.is_http for one in layout.backends.values() if not one.has_calls}
+    why = f"it is near or at its limit of {limit:,} connections, beyond which clients wait or fail"
+    for (name, _), count in counts.items():
+        if count and name in more:
+            yield _trouble(service_of(name), why), (count + more[name]) / limit
+
+
+def _trouble(service: ServiceKey, why: str) -> Trouble:
+    remedy = "`orbctl restart` a service that hangs, or spread the clients over more nodes"
+    return Trouble(service=service, message=f"{why}; {remedy}")

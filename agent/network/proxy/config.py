@@ -328,7 +328,9 @@ def _backend(backend: Backend, layout: Layout, setting: Setting) -> Iterator[str
         yield "    http-request set-var(txn.began) date(0,us)"
         yield "    http-after-response set-var(txn.status) status"
         yield "    http-after-response set-var(txn.took) date(0,us),sub(txn.began)"
-        yield from capacity.request_rules(backend, setting.connections_max)
+        yield from capacity.request_rules(
+            backend, setting.connections_max, can_hold=setting.can_hold
+        )
         yield from (*grpc_calls.RULES, _WITHOUT_TLS, *_WITHOUT_OFFERS) if backend.has_calls else ()
         yield f"    http-request set-header Connection close if {_ALONE}"
         # The target may be closing a reused connection.

@@ -17,7 +17,7 @@ from agent.network.layout import Layout, Place
 from agent.network.proxy import config as texts
 from agent.network.proxy import open_requests
 from agent.network.proxy.busy_servers import BusyServers
-from agent.network.proxy.capacity import overloads
+from agent.network.proxy.capacity import needs_new_worker, overloads
 from agent.network.proxy.config import NO_BALANCERS, Balancers, Setting
 from agent.network.proxy.left_proxies import end_moved
 from agent.network.proxy.lists import certificate_list_in, shown_by
@@ -237,21 +237,15 @@ class Haproxy:
             await self._reload(text, layout)
         except ProxyFailure:
             with contextlib.suppress(ProxyFailure):  # the first failure is the cause
-                await self._apply_to_all(layout)
+                await self._workers.apply_to_all(layout)
             raise
-        await self._apply_to_all(layout)
+        await self._workers.apply_to_all(layout)
 
     def _shape_left(self) -> str:
         """The shape of a process that is already running. If the files differ, an agent may have
         ended during a reload, and nobody knows which of them is in force."""
         good = texts.shape_of(self._process.good)
         return good if good == texts.shape_of(self._process.read(FILE)) else REPLACED
-
-    async def _apply_to_all(self, layout: Layout) -> None:
-        processes = await self._process.socket.processes()
-        self._workers.keep(processes)
-        for pid in processes.all_workers:
-            await self._workers.apply(pid, layout)
 
     def _text(self, layout: Layout) -> str:
         return texts.config_text(layout, replace(self._setting, can_hold=self.can_hold))
@@ -298,7 +292,7 @@ class Haproxy:
                 self._process.use(good)
             await self._process.start()
             self._bound, self.why_down = texts.binds_of(good), ""
-            await self._apply_to_all(layout)
+            await self._workers.apply_to_all(layout)
 
     async def _start_with_retries(self) -> Processes:
         """Retry while ports of a killed process are still in use."""
@@ -336,8 +330,7 @@ class Haproxy:
         self._workers.started(processes.workers[0], layout)
 
     def _check_places(self, text: str) -> None:
-        """Raise ProxyFailure if another program has one of the places: HAProxy would block for 2
-        s."""
+        """Raise ProxyFailure if another program has a place: HAProxy would block for 2 s."""
         has = texts.binds_of(self._process.good) if self._bound is None else self._bound
         for place in sorted(texts.binds_of(text) - has):
             if why := objection(place.address, place.port):
@@ -391,9 +384,16 @@ class Haproxy:
                     await self._put(self._layout)
                 except ProxyFailure as failure:
                     log.warning("HAProxy lacks a part of its configuration", why=str(failure))
-                self.overloads = await overloads(
-                    self._process.socket,
-                    self._layout,
-                    self._setting.connections_max,
-                    self.overloads,
-                )
+                await self._check_capacity(self._layout)
+
+    async def _check_capacity(self, layout: Layout) -> None:
+        master, limit = self._process.socket, self._setting.connections_max
+        found = await overloads(master, layout, limit, self.overloads)
+        try:
+            if found and await needs_new_worker(master, limit):
+                log.info("departing tasks fill the proxy: a new worker takes new connections")
+                await self._reload(self._text(layout), layout)
+                found = ()
+        except ProxyFailure as failure:
+            log.warning("the full proxy gets no new worker", why=str(failure))
+        self.overloads = found

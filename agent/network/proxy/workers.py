@@ -72,6 +72,13 @@ class Workers:
                 raise
             return False  # a former worker that ended meanwhile
 
+    async def apply_to_all(self, layout: Layout) -> None:
+        """Change the servers of all workers to those of *layout*."""
+        processes = await self._process.socket.processes()
+        self.keep(processes)
+        for pid in processes.all_workers:
+            await self.apply(pid, layout)
+
     async def busy(self, processes: Processes) -> Mapping[TaskId, int]:
         """The tasks that get no new requests and still have open ones. Idle ones are deleted."""
         self.keep(processes)

@@ -3,6 +3,7 @@
 import asyncio
 import socket
 from contextlib import ExitStack
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -11,6 +12,7 @@ from agent.network.layout import Layout, Machine, layout_of
 from agent.network.problems import NO_SERVICE
 from agent.network.proxy.capacity import overloads, total, troubles_in
 from agent.network.proxy.config import Setting, config_text, lists_of
+from agent.network.proxy.socket import MasterSocket
 from orb.ids import ServiceKey
 from orb.routes import Listen, Trouble
 from tests.agent.network.builders import a_route, a_table, a_target
@@ -18,9 +20,11 @@ from tests.agent.network.proxy_bench import HERE, Bench, needs_haproxy, with_ben
 from tests.cluster.harness import free_port, patiently
 
 LIMIT = 20
+REMEDY = "; `orbctl restart` a service that hangs, or spread the clients over more nodes"
 FULL = Trouble(
     service=ServiceKey("default", "shop", "hung"),
-    message="it is near or at its limit of 20 connections, beyond which clients wait or fail",
+    message="it is near or at its limit of 20 connections, beyond which clients wait or fail"
+    + REMEDY,
 )
 
 
@@ -57,13 +61,59 @@ def test_a_replica_that_hangs_stops_no_other_service(
         with_bench(tmp_path, story)
 
 
+@pytest.mark.slow
+@needs_haproxy
+@pytest.mark.parametrize(("protocol", "kept"), [("tcp", LIMIT), ("http", LIMIT - 1)])
+def test_the_successor_of_a_replica_that_hangs_gets_requests(
+    tmp_path: Path, protocol: str, kept: int
+) -> None:
+    async def story(bench: Bench) -> None:
+        async def put(task: int, port: int) -> None:
+            own = [Listen(target=80, published=bench.port, application=protocol)]
+            route = a_route("hung", a_target(task, port, address=HERE), listens=own)
+            await proxy.put(layout_of(a_table(route), Machine(addresses=(HERE,))))
+            for _ in range(2):
+                await proxy._look_again()
+
+        proxy = bench.proxy
+        proxy._setting = replace(proxy._setting, connections_max=LIMIT)
+        hung = stack.enter_context(socket.create_server((HERE, 0))).getsockname()[1]
+        await put(1, hung)
+        first = await bench.workers()
+        for count in range(kept):
+            client = stack.enter_context(socket.create_connection((HERE, bench.port)))
+            client.sendall(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n")
+            await bench.has_clients(count + 1)
+        await put(1, hung)
+        assert (proxy.overloads, await bench.workers()) == ((FULL,), first)
+        await put(2, bench.target)
+        assert (proxy.overloads, [*(await proxy.busy()).values()]) == ((), [kept])
+        assert await asyncio.wait_for(patiently(bench.answers), 60)
+
+    with ExitStack() as stack:
+        with_bench(tmp_path, story)
+
+
+def test_half_closed_requests_count_three_times_and_a_full_proxy_comes_first() -> None:
+    route = a_route("hung", listens=[Listen(target=80, published=80)])
+    layout = layout_of(a_table(route), Machine(addresses=(HERE,)))
+    answer = "# pxname,svname,scur\ndefault.shop.hung.80,BACKEND,6\nreopened.in,FRONTEND,6"
+    assert troubles_in(answer, layout, LIMIT, ()) == (FULL,)
+    found = troubles_in(f"{answer}\nother,FRONTEND,19", layout, LIMIT, ())
+    assert [one.service for one in found] == [NO_SERVICE, FULL.service]
+
+
+async def test_a_proxy_that_does_not_answer_solves_nothing(tmp_path: Path) -> None:
+    assert await overloads(MasterSocket(tmp_path / "none"), Layout(), LIMIT, [FULL]) == (FULL,)
+
+
 def test_a_full_proxy_is_reported_until_it_has_clearly_fewer_connections() -> None:
     found: list[tuple[Trouble, ...]] = [()]
     for count in (89, 90, 80, 79):
         answer = f"# pxname,svname,scur\na,FRONTEND,50\nb,FRONTEND,{count - 50}\nc,BACKEND,50"
         found.append(troubles_in(answer, Layout(), 80, found[-1]))
     why = "its proxy is near or at its limit of connections, beyond which clients of all apps wait"
-    full = (Trouble(service=NO_SERVICE, message=why),)
+    full = (Trouble(service=NO_SERVICE, message=why + REMEDY),)
     assert found[1:] == [(), full, full, ()]
 
 
