@@ -112,6 +112,34 @@ def test_why_a_command_cannot_start_stays_out_of_a_dump(text: bytes, pid: int, s
     assert run(story()) == [(stream, text)]
 
 
+class Early(Ended):
+    """Passes on the output before it knows the process. With *pid* 0, it never learns of it."""
+
+    asked = 0
+
+    def exec_inspect(self, _: str) -> dict[str, object]:
+        self.asked += 1
+        return {"Running": True, "ExitCode": None, "Pid": self.pid if self.asked > 2 else 0}
+
+
+@pytest.mark.parametrize(
+    ("text", "pid"),
+    [
+        (b"unable to find user ann\n", 7),
+        (b"unable to find user ann\n", 0),
+        (b"cannot exec in a stopped state\n", 7),
+    ],
+)
+def test_early_output_that_looks_like_an_error_stays_on_stdout(text: bytes, pid: int) -> None:
+    engine = Early(text, pid)
+
+    async def story() -> list[tuple[str, bytes]]:
+        command = Relayed(cast("Any", engine), "e", cast("Any", (engine, None)), tty=False)
+        return [piece async for piece in command.output()]
+
+    assert run(story()) == [("stdout", text)]
+
+
 class Stalling(Engine):
     """The agent stands still with *after* pieces to come. Each takes the command *pause* seconds;
     without a pause it has ended."""

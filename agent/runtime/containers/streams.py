@@ -243,7 +243,7 @@ class Relayed(Command):
         if piece is not None and _TOO_LATE.fullmatch(piece[1]) and await self._has_no_process():
             piece = "stderr", _NOT_BEGUN
         elif piece is not None and piece[1].startswith(_REFUSED) and await self._has_no_process():
-            piece = "stderr", piece[1]
+            piece = ("stderr", piece[1]) if self._known.get("ExitCode") else piece
         while piece is not None:
             yield piece
             piece = await ahead.take()
@@ -252,9 +252,10 @@ class Relayed(Command):
             yield "stderr", f"warning: the command has exited with {code}, and {CUT}\r\n".encode()
 
     async def _has_no_process(self) -> bool:
-        """Whether the output cannot be that of the command, which may itself be `docker exec`."""
+        """Whether the output cannot be that of the command, which may itself be `docker exec`.
+        The first output can arrive before the engine knows the process."""
         with contextlib.suppress(RuntimeFailure):
-            await self._inspect()
+            await self.has_begun()
         return not self._known.get("Pid")
 
     async def close(self) -> None:
