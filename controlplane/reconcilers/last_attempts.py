@@ -29,4 +29,4 @@ def saves_last_attempt(survey: Survey, place: Place) -> bool:
     good = last_done(state, app.key, app.release + 1)
     if good is None or not last.revision == service.revision <= good.number:
         return False
-    return 0 <= survey.now - last.since < WAIT_MS_MAX and would_waste_attempts(state, service)
+    return 0 <= survey.waited_ms(last.since) < WAIT_MS_MAX and would_waste_attempts(state, service)

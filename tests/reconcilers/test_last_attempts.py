@@ -75,3 +75,14 @@ def test_a_release_of_the_database_brings_both_back() -> None:
     toy.run(90)
     assert toy.living() == ["db/1@n1 r2 RUNNING", "web/1@n1 r1 RUNNING"]
     assert toy.release()[:2] == (2, ReleaseStatus.DONE)
+
+
+@pytest.mark.parametrize("seconds", [3_600, -3_600])
+def test_a_clock_that_is_set_after_the_reboot_does_not_end_the_wait(seconds: int) -> None:
+    toy = rebooted(WEB, 10_000)
+    toy.run(20)
+    toy.jump(seconds)
+    toy.run(270, step_ms=2_000)
+    assert restarts(toy) == 2
+    toy.run(40, step_ms=2_000)
+    assert restarts(toy) == 3
