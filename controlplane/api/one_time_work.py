@@ -66,7 +66,17 @@ def warnings_of_completed_work(state: State, command: SetSecret) -> Iterator[str
                     f"warning: {name} has completed and does not run again. If it writes the "
                     f"secret into a file or database, run `orbctl restart {name}`, and restart "
                     "the services that read it there"
+                    f"{_repeated_with(state, app, after, one.name)}"
                 )
+
+
+def _repeated_with(state: State, app: AppKey, spec: AppSpec, name: str) -> str:
+    """A sentence on other completed work, such as a seed, that a restart of *name* repeats."""
+    _, *followers = release_tasks.with_dependents(spec, spec, (name,))
+    unfinished = release_tasks.without_finished(state, app, followers)
+    work = [f"{app.app}.{one}" for one in followers if one not in unfinished]
+    why = "because of `restart: true` in `depends_on`"
+    return f". That command also runs {listed(work)} again, {why}" if work else ""
 
 
 def _interrupted(

@@ -110,6 +110,24 @@ def test_work_that_has_completed_with_the_former_content_is_named(work: ServiceS
     assert said == [[warning], [], [], []]
 
 
+def test_the_advice_names_other_work_that_it_would_repeat() -> None:
+    web = replace(WAITING, depends_on=(replace(WAITING.depends_on[0], restart=True),))
+    seed = replace(JOB, name="seed", depends_on=(Dependency(service="web", restart=True),))
+    toy = running(using(JOB), web, seed, replace(JOB, name="other", depends_on=WAITING.depends_on))
+    toy.behaviour = lambda task: (
+        None
+        if task.replica.service == "web"
+        else Report(task=task.id, state=TaskState.STOPPED, exit_code=0)
+    )
+    toy.run(2)
+    warning = (
+        "warning: shop.work has completed and does not run again. If it writes the secret into a "
+        "file or database, run `orbctl restart shop.work`, and restart the services that read it "
+        "there. That command also runs shop.seed again, because of `restart: true` in `depends_on`"
+    )
+    assert list(warnings_of_completed_work(toy.state, NEW)) == [warning]
+
+
 RELEASE = "shop: release 2"
 WARNING = (
     'warning: shop.work: despite `restart: "no"`, the release stops a running task and starts it '
