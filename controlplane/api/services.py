@@ -17,6 +17,7 @@ from controlplane.api.traffic import (
 )
 from controlplane.metrics.backlog import bounds_at
 from controlplane.reconcilers.dependencies import awaited, unmet
+from controlplane.reconcilers.next_steps import next_step
 from controlplane.reconcilers.recovery_wait import MAY_START_EMPTY, most_after_recovery
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.unhealthy import fail_together, likely_causes
@@ -276,6 +277,18 @@ def _add(look: Look, service: Service, tasks: list[Task], count: Count) -> None:
         count.updated += not is_updated and newest.revision == service.revision
     elif not is_ready and not count.why:
         count.why = next(_reasons(look, tasks), "")
+        if count.why and (note := _note_on_attempts(look, service, tasks[-1].replica)):
+            count.why += f"; {note}"
+
+
+def _note_on_attempts(look: Look, service: Service, key: ReplicaKey) -> str:
+    """Why a replica with `max_attempts` is not started again; else empty. Its exit code alone looks
+    like that of one that keeps trying."""
+    policy = service.spec.restart
+    if service.spec.is_job or not policy.attempts_max or policy.window_ms or not service.is_open:
+        return ""
+    step = next_step(look.survey, key)
+    return step.words if step.lacks_attempts else ""
 
 
 def _reasons(look: Look, tasks: list[Task]) -> Iterator[str]:

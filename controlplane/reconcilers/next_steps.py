@@ -24,6 +24,8 @@ class Next(NamedTuple):
     """The text for people; empty if there is nothing to report."""
     is_timed: bool = False
     """Whether the text counts seconds, so that it soon changes."""
+    lacks_attempts: bool = False
+    """Whether the replica stays down because it has no attempt left, or only one."""
 
 
 NOTHING: Final = Next("")
@@ -54,14 +56,13 @@ def _of_a_place(survey: Survey, service: Service, place: Place) -> Next:
         return NOTHING if place.stopping else Next("it is no longer needed")
     if place.last is not None and is_over(place, survey.now):
         is_done = is_good_end(service.spec, place.last)
-        return Next(
-            "it has completed" if is_done else "its restart policy allows no further attempt"
-        )
+        words = "it has completed" if is_done else "its restart policy allows no further attempt"
+        return Next(words, lacks_attempts=not is_done)
     if not survey.may_start(service, place.replica):
         return Next(f"it waits until node {place.replica.home} takes tasks")
     if place.stopping and stops_first(survey.state, place):
         return Next("its old task must stop first")
     if saves_last_attempt(survey, place):
-        return Next("its last attempt waits for the services it depends on")
+        return Next("its last attempt waits for the services it depends on", lacks_attempts=True)
     wait = next_try_at(place) - survey.now
     return Next(f"next try in {-(-wait // 1000)} s", is_timed=True) if wait > 0 else NOTHING
