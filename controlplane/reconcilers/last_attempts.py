@@ -8,10 +8,11 @@ from typing import Final
 
 from controlplane.reconcilers.replica_tasks import Place
 from controlplane.reconcilers.survey import Survey
-from controlplane.reconcilers.unhealthy import would_waste_attempts
+from controlplane.reconcilers.unhealthy import down_dependencies
 from controlplane.state.former_revisions import last_done
 from controlplane.state.last_tasks import attempts, ended_by_itself
-from orb.ids import Millis
+from controlplane.state.tables import State
+from orb.ids import Millis, ServiceKey
 
 WAIT_MS_MAX: Final = Millis(5 * 60_000)
 """After this time the attempt is made anyway: the other service may itself wait for this one."""
@@ -29,4 +30,15 @@ def saves_last_attempt(survey: Survey, place: Place) -> bool:
     good = last_done(state, app.key, app.release + 1)
     if good is None or not last.revision == service.revision <= good.number:
         return False
-    return 0 <= survey.waited_ms(last.since) < WAIT_MS_MAX and would_waste_attempts(state, service)
+    if not 0 <= survey.waited_ms(last.since) < WAIT_MS_MAX:
+        return False
+    return not all(_only_fails_its_check(state, one) for one in down_dependencies(state, service))
+
+
+def _only_fails_its_check(state: State, service: ServiceKey) -> bool:
+    """Whether a task that has been ready still runs. Its check may need the replica that waits."""
+    return any(
+        task.wanted and task.served_since is not None and not task.ready
+        for replica in state.replicas_in(service)
+        for task in state.tasks_in(replica.key)
+    )

@@ -80,7 +80,7 @@ def to_end(
         is_due = not is_replacing and not _has_replaced_recently(state, service, old, now)
     began = min(since, proven[0].unready_since or since)  # a new leader hears of it only later
     if is_due and not _has_lost_a_replica(state, service, began, now):
-        yield from () if would_waste_attempts(state, service) else proven[:1]
+        yield from () if down_dependencies(state, service) else proven[:1]
 
 
 def is_unproven(state: State, service: Service, task: Task) -> bool:
@@ -106,23 +106,23 @@ def _would_be_replaced(state: State, service: Service, task: Task) -> bool:
     return len(attempts(state.replicas[task.replica], state.tasks_in(task.replica))) < allowed
 
 
-def would_waste_attempts(state: State, service: Service) -> bool:
-    """Whether its attempts never return, and a service that it requires is down. Other likely
+def down_dependencies(state: State, service: Service) -> list[ServiceKey]:
+    """The services that it requires and that are down, if its attempts never return. Other likely
     causes may themselves wait for this service. Work that it awaits, and services without replicas,
     are not expected to run."""
     policy, app = service.spec.restart, service.key.owner
     if not policy.attempts_max or policy.window_ms:
-        return False
+        return []
     required = (
         state.services.get(ServiceKey(*app, one.service))
         for one in service.spec.depends_on
         if one.required and one.condition is not Condition.COMPLETED
     )
-    return any(
-        _has_no_healthy(state, one.key)
+    return [
+        one.key
         for one in filter(None, required)
-        if one.spec.replicas or one.spec.is_global
-    )
+        if (one.spec.replicas or one.spec.is_global) and _has_no_healthy(state, one.key)
+    ]
 
 
 def _prepares_data(state: State, service: Service, task: Task, failing_ms: Millis) -> bool:

@@ -86,3 +86,19 @@ def test_a_clock_that_is_set_after_the_reboot_does_not_end_the_wait(seconds: int
     assert restarts(toy) == 2
     toy.run(40, step_ms=2_000)
     assert restarts(toy) == 3
+
+
+def test_it_does_not_wait_for_one_whose_health_check_needs_it() -> None:
+    toy = rebooted(WEB, 0)
+
+    def behaviour(task: Task) -> Report | None:
+        is_back = restarts(toy) == 3
+        if task.replica.service == "web" and not is_back:
+            return failed(task)
+        if task.state is TaskState.RUNNING and task.ready == is_back:
+            return None
+        return Report(task=task.id, state=TaskState.RUNNING, ready=is_back)
+
+    toy.behaviour = behaviour
+    toy.run(15)
+    assert toy.living() == ["db/1@n1 r1 RUNNING", "web/1@n1 r1 RUNNING"]
