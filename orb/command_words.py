@@ -7,8 +7,12 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
-_NEEDS_QUOTES: Final = re.compile(r"""[\s,;&"']""")
-_BEFORE_SCRIPT: Final = re.compile(r"-[eilux]*c[eilux]*|CMD-SHELL")
+_NEEDS_QUOTES: Final = re.compile(r"""[\s,;&|"']""")
+_BEFORE_SCRIPT: Final = re.compile(
+    r"(?:^| )(?:CMD-SHELL|-[eilux]*c[eilux]*(?: -[eilux]*|o [a-z]+)*(?: --)?)$"
+)
+_SHELL_OPTIONS_MAX: Final = 5
+"""After more words since `-c`, a script counts as a value."""
 _NAME: Final = re.compile(r"[\w.-]+=(?:[A-Z_]+=)?|-[pPu](?!ass|wd)(?=\S)|(?!-)", re.ASCII)
 """What stays before the quotes. Other options get none."""
 
@@ -16,10 +20,13 @@ _NAME: Final = re.compile(r"[\w.-]+=(?:[A-Z_]+=)?|-[pPu](?!ass|wd)(?=\S)|(?!-)",
 def quoted(words: Sequence[str]) -> list[str]:
     """The words, with quotes around values that have separators: `--password='a b'`. The script of
     a shell has its own quotes."""
-    return [
-        word if before is None or _BEFORE_SCRIPT.fullmatch(before) else _quoted(word)
-        for before, word in zip((None, *words), words, strict=False)
-    ]
+    return [word if _may_be_script(words, at) else _quoted(word) for at, word in enumerate(words)]
+
+
+def _may_be_script(words: Sequence[str], at: int) -> bool:
+    """The first word may be one, because `sh -c` may be the entrypoint."""
+    before = " ".join(one.replace(" ", "_") for one in words[max(0, at - _SHELL_OPTIONS_MAX) : at])
+    return not words[at].startswith("-") and (at == 0 or bool(_BEFORE_SCRIPT.search(before)))
 
 
 def _quoted(word: str) -> str:

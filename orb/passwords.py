@@ -16,10 +16,11 @@ _CUT: Final = r"(?=…(?: -> |; |[ ;>-]{1,3}…$|$))"
 """Where the changes of a release cut a long command."""
 _QUOTED: Final = rf"""(?:\\?"[^"]*?(?:"|{_CUT})|'[^']*?(?:'|{_CUT}))"""
 """Errors of the Docker Engine repeat a command with `\\` before its quotes."""
-_BARE: Final = r"""(?:\\[ ;&]|[^\s;&,"']|,(?![\s"']|$|[\w.-]++=))+"""
-"""A comma ends it only in a sentence, or before the next `name=`. Python 3.11.2 would match the
-group wrongly with `++`."""
-_VALUE: Final = rf"(?:{_QUOTED}|{_BARE}(?:(?<==)(?=.\S){_QUOTED})?)"
+_BARE: Final = r"""(?:\\[ ;&]|[^\s;&,"']|,(?![\s"']|$|--|[\w.-]++(?: ?=|: )))+"""
+"""A comma ends it only in a sentence, or before the next option or header. Python 3.11.2 would
+match the group wrongly with `++`."""
+_VALUE: Final = rf"(?:(?:-[pPu])?{_QUOTED}|{_BARE}(?:(?<==)(?=.\S){_QUOTED})?)"
+"""`orb.command_words` may put the first quote after what looks like a name or an option."""
 _SENTENCE: Final = (
     r"(?-i:(?:(?:is|are|was) (?:required|missing|empty|invalid|deprecated|not)"
     r"|(?:must|cannot) (?:be|not)|(?:requires|needs|expects) an?|(?:option|flag) (?:is|requires))"
@@ -34,9 +35,14 @@ _USER: Final = r" (?:-\w{0,9}[uU] ?|--(?:proxy-)?user[ =])"
 """The option of curl before `user:password`."""
 
 
-def _after(program: str, option: str, value: str = _VALUE) -> str:
-    """The *value* after the first such *option* of a *program*."""
-    return rf"(\b{program}(?:(?!\b{program})[^;&|])*?{option}){value}"
+def _after(words: str, program: str, option: str, value: str = _VALUE) -> list[tuple[str, str]]:
+    """The forms of the *value* after the first such *option* of a *program*. One ignores quotes,
+    which may be unpaired. The other skips quoted text, where `;` does not end the command."""
+    steps = {"[^;&|]": "", r"""(?:[^;&|"']|"[^"]*+"|'[^']*+')""": r"(?!\*\*\*)"}
+    return [
+        (words, rf"(\b{program}(?:(?!\b{program}){step})*?{option}){unless_hidden}{value}")
+        for step, unless_hidden in steps.items()
+    ]
 
 
 # Each pattern must take linear time: servers apply them to commands of any length. So an attempt
@@ -45,16 +51,16 @@ _FORMS: Final = (
     ("@", rf"(?<![^\s@])(?=[^\s@]++@)([^\s@]*?://[^\s/:@]*:)(?!{_DIGEST})[^\s@]++(?=@)"),
     (_IN_NAMES, rf"(?i)((?<![\w.-])--?{_SO_NAMED}(?:=| (?!{_SENTENCE}))){_VALUE}"),
     (_IN_NAMES, rf"(?i)((?<![\w.-])(?=[\w.-]++ ?=){_SO_NAMED} ?= ?){_VALUE}"),
-    ("mysql mariadb", _after(r"(?:mysql|mariadb)", " -p")),
-    ("redis-cli", _after(r"redis-cli\b", " -a ")),
-    ("mongo cqlsh", _after(r"(?:mongo(?:sh|dump|restore)?|cqlsh)\b", " -p ")),
+    *_after("mysql mariadb", r"(?:mysql|mariadb)", " -p"),
+    *_after("redis-cli", r"redis-cli\b", " -a "),
+    *_after("mongo cqlsh", r"(?:mongo(?:sh|dump|restore)?|cqlsh)\b", " -p "),
     ("sshpass", rf"(\bsshpass -p ?){_VALUE}"),
     ("key", rf"(?i)(\b(?:x-api-key: ?|(?:account|sharedaccess)key=)){_VALUE}"),
-    ("sqlcmd", _after(r"sqlcmd\b", " -P ?")),
-    ("ldap", _after(r"ldap(?:search|whoami)\b", " -w ")),
-    ("curl", _after(r"curl\b", rf"{_USER}[^\s:\"']*:", _BARE)),
-    ("curl", _after(r"curl\b", rf"{_USER}'[^:']*:", rf"(?:(?!{_CUT})[^'])+")),
-    ("curl", _after(r"curl\b", rf"{_USER}\"[^:\"]*:", rf"(?:(?!{_CUT})[^\"])+")),
+    *_after("sqlcmd", r"sqlcmd\b", " -P ?"),
+    *_after("ldap", r"ldap(?:search|whoami)\b", " -w "),
+    *_after("curl", r"curl\b", rf"{_USER}[^\s:\"']*:", _BARE),
+    *_after("curl", r"curl\b", rf"{_USER}'[^:']*:", rf"(?:(?!{_CUT})[^'])+"),
+    *_after("curl", r"curl\b", rf"{_USER}\"[^:\"]*:", rf"(?:(?!{_CUT})[^\"])+"),
     ("password dent", rf"(?i)(\b(?:password|identified by) )(?=[\"']){_VALUE}"),
     ("author", rf"(?i)(\bauthorization:(?!{_DENIED}) ?(?:\w+ )?){_VALUE}"),
     ("@", r"(://[^\s/:]*+:)[^\s/?\"']+(?=@)"),  # with `@` in the user or the password

@@ -118,3 +118,42 @@ def test_no_cut_of_an_event_shows_a_password() -> None:
         told = f"{'a' * length} --password 'ZZ Z… -> redis://me:ZZZ@db; more"
         apply(state, Entry(command=Happened(kind="release.made", message=told), now=NOW), length)
         assert "Z" not in discreet(state.events[-1].message)
+
+
+@pytest.mark.parametrize(
+    "form",
+    [
+        "mysql -e 'x;' -p{} shop",
+        """mysql -e "select 'a|b' from mysql.user;" -p{}""",
+        "mysql -e 'system mysql -p{0};' -p{0}",
+        "mongosh --eval 'a(); b()' -p {}",
+        "sqlcmd -Q 'select 1;' -P {}",
+        "ldapsearch '(&(a=b)(c=d))' -w {}",
+        "curl 'http://web/?a&b' -u me:{}",
+        "curl -H 'Accept: a; q=1' -u 'me:{}'",
+        "mysql -e 'x;'; ssh -p22 'db'",
+        "token={0},password = {0}",
+        "token={0},Authorization: Bearer {0}",
+        "--token={0},--password {0}",
+    ],
+)
+def test_a_separator_before_a_password_does_not_show_it(form: str) -> None:
+    assert discreet(form.format("hunter2")) == form.format("***")
+
+
+@pytest.mark.parametrize(
+    ("words", "shown"),
+    [
+        (("--password=Z Z", "a"), "--password=*** a"),
+        (("mysql", "-c", "-pZ&Z"), "mysql -c -p***"),
+        (("mysql", "-e", "a|b", "-pZ"), "mysql -e 'a|b' -p***"),
+        (("x", "--password", "-uZ&Z"), "x --password ***"),
+        (("TOKEN=Z a; b",), "TOKEN=*** a; b"),
+        (("sh", "-c", "--", "TOKEN=Z a; b"), "sh -c -- TOKEN=*** a; b"),
+        (("sh", "-c", "-e", "TOKEN=Z a; b"), "sh -c -e TOKEN=*** a; b"),
+        (("bash", "-ceo", "pipefail", "TOKEN=Z a; b"), "bash -ceo pipefail TOKEN=*** a; b"),
+        (("env", "--", "TOKEN=Z Z", "a"), "env -- TOKEN=*** a"),
+    ],
+)
+def test_scripts_are_told_from_values(words: tuple[str, ...], shown: str) -> None:
+    assert discreet(change(3, command=words)) == f"web: command (none) -> {shown}"
