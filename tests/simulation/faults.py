@@ -257,6 +257,8 @@ class MachineFaults:
     rng: Random
     clock_ms: tuple[int, int] = CLOCK_MS
     every_ms: tuple[int, int] = EVERY_MS
+    jumps: Random | None = None
+    """Decides whether the leader's own clock jumps; None: another server always takes over."""
     active: bool = False
 
     def begin(self) -> None:
@@ -326,8 +328,16 @@ class MachineFaults:
     def _clock_is_wrong(self, _: Agent) -> None:
         """Let a server with a wrong clock be the leader for a while."""
         if self.control.leads:
-            self._change_leader(self.rng.randint(*self.clock_ms))
-            self._later(REIGN_MS, lambda: self._change_leader(0))
+            self._set_clock(self.rng.randint(*self.clock_ms))
+            self._later(REIGN_MS, lambda: self._set_clock(0))
+
+    def _set_clock(self, ahead_ms: int) -> None:
+        jump_ms = ahead_ms - self.control.ahead_ms
+        if jump_ms and self.control.leads and self.jumps and self.jumps.random() < 0.5:
+            self.trace.add(f"the leader's clock jumps by {jump_ms / 1000:.0f} s")
+            self.control.jump(jump_ms)
+        else:
+            self._change_leader(ahead_ms)
 
     def _change_leader(self, ahead_ms: int) -> None:
         if self.control.leads:

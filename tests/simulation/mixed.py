@@ -40,6 +40,8 @@ SIDECARS_FROM: Final = 200_000
 """From this seed on, users also have a service whose port a sidecar serves."""
 LIFTS_LIMITS_FROM: Final = 1_770_000
 """From this seed on, users correct a limit per node that a shared volume makes impossible."""
+JUMPS_FROM: Final = 8_000_000
+"""From this seed on, the clock of a leader also jumps during its term."""
 ACTS_EVERY_MS: Final = (300, 4_000)
 """The time between two user actions: most defects need several in a row."""
 CALM_ACTS: Final = 8
@@ -95,6 +97,8 @@ def mixed_world(seed: int, nodes: int) -> tuple[World, Combining, MachineFaults]
     faults = MachineFaults(
         world.agents, world.control, world.clockwork, world.trace, world.chance("machine faults")
     )
+    if seed >= JUMPS_FROM:
+        faults.jumps = world.chance("jumps of the clock")
     if kind.random() < 0.25:
         people.is_kind = kind.random() < 0.5
         world.faults.active = False
