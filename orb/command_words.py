@@ -13,7 +13,9 @@ _BEFORE_SCRIPT: Final = re.compile(
 )
 _SHELL_OPTIONS_MAX: Final = 5
 """After more words since `-c`, a script counts as a value."""
-_NAME: Final = re.compile(r"[\w.-]+=(?:[A-Z_]+=)?|-[pPu](?!ass|wd)(?=\S)|(?!-)", re.ASCII)
+_LONG_OPTION: Final = r"ass|wd|[\w.-]*(?i:pass[a-z]{0,6}|pwd|secret|token|credentials?|api.?key) "
+"""After `-p` or `-u`, this is the rest of an option's name, as in `-proxy-password`."""
+_NAME: Final = re.compile(rf"[\w.-]+=(?:[A-Z_]+=)?|-[pPu](?!{_LONG_OPTION})(?=\S)|(?!-)", re.ASCII)
 """What stays before the quotes. Other options get none."""
 
 

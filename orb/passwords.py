@@ -19,7 +19,9 @@ _QUOTED: Final = rf"""(?:\\?"[^"]*?(?:"|{_CUT})|'[^']*?(?:'|{_CUT}))"""
 _BARE: Final = r"""(?:\\[ ;&]|[^\s;&,"']|,(?![\s"']|$|--|[\w.-]++(?: ?=|: )))+"""
 """A comma ends it only in a sentence, or before the next option or header. Python 3.11.2 would
 match the group wrongly with `++`."""
-_VALUE: Final = rf"(?:(?:-[pPu])?{_QUOTED}|{_BARE}(?:(?<==)(?=.\S){_QUOTED})?)"
+_OPENED: Final = rf"(?:(?=.\S){_QUOTED}|{_QUOTED}(?![^\s;,]))"
+"""Quoted text, but not the text between two quoted words."""
+_VALUE: Final = rf"(?:(?:-[pPu])?{_QUOTED}|{_BARE}(?:(?<==){_OPENED})?)"
 """`orb.command_words` may put the first quote after what looks like a name or an option."""
 _SENTENCE: Final = (
     r"(?-i:(?:(?:is|are|was) (?:required|missing|empty|invalid|deprecated|not)"
