@@ -71,14 +71,18 @@ def _users(state: State, service: Service) -> Iterator[_User]:
 def _apart(users: Sequence[_User]) -> Iterator[tuple[_User, _User]]:
     """Each user with a partner on another node, paired as in `orb.colocation`. One stands for all
     with the same numbers, because hundreds of services may share a volume. Of a service with fewer
-    replicas, any will do: scaling changes the pairs, but moves no data."""
+    replicas, any will do unless that leaves one alone: scaling changes the pairs, but moves no
+    data."""
     places = {(one.replicas, one.node) for one in users}
     firsts: dict[int, dict[int, _User]] = {}
     for user in sorted(users, key=lambda one: (one.replicas, one.key)):
         for count, numbered in firsts.items():
             partner = numbered.get((user.key.number - 1) % count + 1)
+            if partner is None or partner.node == user.node:
+                continue
             has_another = count < user.replicas and (count, user.node) in places
-            if partner is not None and partner.node != user.node and not has_another:
+            is_left_alone = user.key.number <= count and (user.replicas, partner.node) not in places
+            if is_left_alone or not has_another:
                 yield user, partner
                 break
         firsts.setdefault(user.replicas, {}).setdefault(user.key.number, user)

@@ -76,6 +76,19 @@ def test_replicas_with_other_partners_are_counted():
     assert line == APART.replace("db/2 on n2, db/3 on n3", "db/3 on n3 (and 1 more like this)")
 
 
+def test_a_replica_of_the_smaller_service_is_alone_with_its_copy():
+    cluster = after(users(db=2), users(db=1, web=3), users(db=2, web=3))
+    assert [cluster.where(f"web/{number}") for number in (1, 2, 3)] == [["n1"]] * 3
+    line = APART.replace("db/2 on n2, db/3 on n3", "web/2 on n1")
+    assert found(cluster) == [line.replace("backup/1 on n1", "db/2 on n2")]
+
+
+def test_equal_numbers_do_not_help_a_replica_that_has_run_elsewhere():
+    cluster = after(users(db=2), users(db=1, backup=2), users(db=2, backup=1))
+    after(users(db=2, backup=2), cluster=cluster)
+    assert found(cluster) == [APART.replace("backup/1", "backup/2").replace(", db/3 on n3", "")]
+
+
 @pytest.mark.parametrize(("count", "nodes"), [(3, ["n1", "n2", "n3"]), (1, ["n1"])])
 def test_equal_numbers_help(count, nodes):
     cluster = after(users(db=count, backup=count), cluster=apart())
