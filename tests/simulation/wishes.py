@@ -1,7 +1,8 @@
 """Checks that users have what they requested after a period without faults."""
 
+import re
 from collections.abc import Container, Iterator, Mapping
-from itertools import permutations
+from itertools import combinations
 
 from controlplane.api.look import Filter, Look
 from controlplane.api.status import status
@@ -166,36 +167,55 @@ def untrue(control: Control, agents: Mapping[NodeName, Agent]) -> Iterator[str]:
     is_well = all(node.status is NodeStatus.READY for node in state.nodes.values())
     is_served = all(task.ready for task in state.tasks.values() if task.wanted)
     if is_well and is_served and not any(is_excused(state, app) for app in state.apps):
-        expected = _global_without_node(state) + _ended_servers(state) + _split_volumes(state)
-        problems = view.problems if len(view.problems) != expected else ()
-        yield from (f"status complains: {problem}" for problem in problems)
+        of_copies = [one for one in view.problems if " does not share volume " in one]
+        others = [one for one in view.problems if one not in of_copies]
+        if len(others) != _global_without_node(state) + _ended_servers(state):
+            yield from (f"status complains: {problem}" for problem in others)
+        yield from _untrue_of_copies(state, of_copies)
 
 
-def _split_volumes(state: State) -> int:
-    """The number of volumes of which two services use different copies; `status` names each."""
-    found: set[tuple[AppKey, str]] = set()
+def _untrue_of_copies(state: State, problems: list[str]) -> Iterator[str]:
+    """`status` may name only split volumes, and must if all replicas of two users run."""
+    unexplained = problems
+    for volume, users in _split_volumes(state):
+        app = users[0].key.app
+        pattern = rf"{re.escape(app)}[: ].* share volume {re.escape(volume)} with "
+        named = [one for one in problems if re.match(pattern, one)]
+        unexplained = [one for one in unexplained if one not in named]
+        if not named and all(_runs_in_full(state, one) for one in users):
+            yield f"status is silent about the copies of volume {volume} of {app}"
+    yield from (f"status complains: {problem}" for problem in unexplained)
+
+
+def _runs_in_full(state: State, service: Service) -> bool:
+    tasks = (task for one in state.replicas_in(service.key) for task in state.tasks_in(one.key))
+    revisions = [task.revision for task in tasks if task.wanted]
+    is_complete = revisions == [service.revision] * service.spec.replicas
+    return is_complete and not is_outgoing(state, service.key)
+
+
+def _split_volumes(state: State) -> Iterator[tuple[str, tuple[Service, Service]]]:
+    """The volumes of which two services use different copies, with these services."""
     replicated = (one for one in state.services.values() if not one.spec.is_global)
-    for few, many in permutations(replicated, 2):
-        count = few.spec.replicas
-        if few.key.owner != many.key.owner or not 0 < count <= many.spec.replicas:
+    for one, other in combinations(replicated, 2):
+        if one.key.owner != other.key.owner:
             continue
-        nodes = _last_nodes(state, few)
-        fine = [*nodes.values()] if count < many.spec.replicas else []
-        others = _last_nodes(state, many).items()
-        if any(at not in {*fine, nodes.get((n - 1) % count + 1, at)} for n, at in others):
-            mounts = few.spec.task.container.mounts
-            own = {one.source for one in mounts if not (one.volume and one.volume.external)}
-            found |= {(few.key.owner, one) for one in own & {*many.spec.task.local_volumes}}
-    return len(found)
+        here, there = _last_nodes(state, one), _last_nodes(state, other)
+        is_paired = one.spec.replicas == other.spec.replicas
+        differ = here != there if is_paired else {*here.values()} != {*there.values()}
+        for mount in one.spec.task.container.mounts if here and there and differ else ():
+            is_external = mount.volume and mount.volume.external
+            if mount.source in other.spec.task.local_volumes and not is_external:
+                yield mount.source, (one, other)
 
 
 def _last_nodes(state: State, service: Service) -> dict[int, NodeName]:
-    """Where each replica has last run the newest version, by its number."""
+    """Where each replica runs the newest version, or else has last run it, by its number."""
     return {
         replica.key.number: task.node
         for replica in state.replicas_in(service.key)
         if replica.key.number <= service.spec.replicas
-        for task in state.tasks_in(replica.key)
+        for task in sorted(state.tasks_in(replica.key), key=lambda task: task.wanted)
         if task.node and task.node in state.nodes and task.revision == service.revision
     }
 
