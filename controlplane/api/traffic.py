@@ -85,7 +85,10 @@ def refusal(state: State, proxies: Proxies, service: ServiceKey) -> str:
         return ""
     if not refused_ms(outage, min(routed_since(state, task) for task in tasks)):
         return ""
-    return f"it is ready, but its last {outage.requests} requests reached no replica; {hint(tasks)}"
+    advice = hint(tasks)
+    if reported := troubles_of_service(proxies, service):  # such as a limit of open requests
+        advice = f"a proxy may be the cause ({reported[0]}); if not, {advice}"
+    return f"it is ready, but its last {outage.requests} requests reached no replica; {advice}"
 
 
 def troubles_of_service(proxies: Proxies, service: ServiceKey) -> tuple[str, ...]:

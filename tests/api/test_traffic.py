@@ -164,6 +164,17 @@ def test_a_ready_service_whose_requests_reach_no_replica_is_a_problem(
         assert [one for one in status(look, Filter()).problems if "requests" in one] == expected
 
 
+def test_refused_requests_point_to_what_a_proxy_reports() -> None:
+    outage = Outage(first=NOW, since=NOW, last=Millis(NOW + 20_000), requests=19)
+    full = {NodeName("n1"): (Trouble(service=WEB, message="it is full"),)}
+    look = looking(a_scene(), Proxies(outages={WEB: outage}, troubles=full))
+    said = (
+        "shop.web: it is ready, but its last 19 requests reached no replica; "
+        "a proxy may be the cause (n1: it is full); if not, check that it listens on its ports"
+    )
+    assert [one for one in status(look, Filter()).problems if "requests" in one] == [said]
+
+
 def test_requests_that_were_refused_while_the_nodes_were_silent_are_no_problem() -> None:
     state, back = a_scene(), Millis(NOW + 20_000)
     for name, node in state.nodes.items():
