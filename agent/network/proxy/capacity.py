@@ -10,6 +10,7 @@ from typing import Final
 
 from agent.network.base import ProxyFailure
 from agent.network.layout import Backend, Layout, service_of
+from agent.network.proxy.former_workers import surplus_among
 from agent.network.proxy.half_closed import REOPENED
 from agent.network.proxy.socket import MasterSocket
 from orb.ids import ServiceKey
@@ -37,14 +38,15 @@ def total(layout: Layout, limit: int) -> int:
 
 def request_rules(backend: Backend, limit: int, *, can_hold: bool) -> Iterator[str]:
     """Limit the open requests of an HTTP backend, since all hosts share the ports of the ingress.
-    Calls have no limit: many of them share a connection."""
+    Calls have no limit: many of them share a connection. The count includes this request. A port
+    must fill before this rule applies, or its last connection would refuse all waiting clients."""
     if not backend.has_calls:
         why = 'content-type text/plain string "The service has too many open requests.\\n"'
         why += " hdr Connection close"  # or refused clients would use up the reserve
         if can_hold:
             yield f"    http-request set-var(txn.inner) fe_conn({_HALF_CLOSED}),mul(2)"
         used = "be_conn,add(txn.inner)" if can_hold else "be_conn"
-        yield f"    http-request deny status 503 {why} if {{ {used} ge {limit} }}"
+        yield f"    http-request deny status 503 {why} if {{ {used} gt {limit} }}"
 
 
 async def overloads(
@@ -61,10 +63,13 @@ async def overloads(
 
 async def needs_new_worker(master: MasterSocket, limit: int) -> bool:
     """Whether departing tasks hold many connections of the current worker. They may keep them for
-    minutes, and shut out the clients of their successors. A reload ends none, and the new worker
-    counts from zero. It has no departing tasks, so this does not repeat. Raises ProxyFailure."""
-    held = 0
-    for pid in (await master.processes()).workers[:1]:
+    minutes, and shut out the clients of their successors. A new worker counts from zero and has
+    no departing tasks. It is not worth the end of a former one, which may have the connections of
+    other apps. Raises ProxyFailure."""
+    held, processes = 0, await master.processes()
+    if surplus_among(processes.all_workers):
+        return False
+    for pid in processes.workers[:1]:
         leaving = (await master.worker(pid)).leaving
         sessions = await master.sessions(pid, sorted({name for name, _ in leaving}))
         held = sum(sessions.get(key, 0) for key in leaving)
@@ -100,7 +105,8 @@ def _used_parts(answer: str, layout: Layout, limit: int) -> Iterator[tuple[Troub
     why = f"it is near or at its limit of {limit:,} connections, beyond which clients wait or fail"
     for (name, _), count in counts.items():
         if count and name in more:
-            yield _trouble(service_of(name), why), (count + more[name]) / limit
+            own = min(more[name], 2 * count)  # the rest belongs to other services
+            yield _trouble(service_of(name), why), (count + own) / limit
 
 
 def _trouble(service: ServiceKey, why: str) -> Trouble:

@@ -35,10 +35,15 @@ class Former(NamedTuple):
     """Its private memory, in bytes."""
 
 
+def surplus_among(workers: Iterable[int]) -> Sequence[Former]:
+    """Those of these *workers* that this machine has no room for as former ones."""
+    room = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") // MEMORY_SHARE
+    return surplus([found for pid in workers if (found := _look_at(pid))], room)
+
+
 def end_surplus(workers: Iterable[int]) -> None:
     """End the oldest of these *workers* if there are too many."""
-    room = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") // MEMORY_SHARE
-    for one in surplus([found for pid in workers if (found := _look_at(pid))], room):
+    for one in surplus_among(workers):
         log.warning("a former worker of HAProxy ends with its connections", pid=one.pid)
         with contextlib.suppress(ProcessLookupError, PermissionError):
             os.kill(one.pid, signal.SIGTERM)

@@ -1,6 +1,7 @@
 """A service with too many connections leaves room for the others, and is reported."""
 
 import asyncio
+import os
 import socket
 from contextlib import ExitStack
 from dataclasses import replace
@@ -8,13 +9,14 @@ from pathlib import Path
 
 import pytest
 
-from agent.network.layout import Layout, Machine, layout_of
+from agent.network.layout import Layout, Machine, Place, layout_of
 from agent.network.problems import NO_SERVICE
-from agent.network.proxy.capacity import overloads, total, troubles_in
+from agent.network.proxy.capacity import needs_new_worker, overloads, total, troubles_in
 from agent.network.proxy.config import Setting, config_text, lists_of
-from agent.network.proxy.socket import MasterSocket
+from agent.network.proxy.former_workers import FORMER_MAX
+from agent.network.proxy.socket import MasterSocket, Processes
 from orb.ids import ServiceKey
-from orb.routes import Listen, Trouble
+from orb.routes import Listen, Rule, Trouble
 from tests.agent.network.builders import a_route, a_table, a_target
 from tests.agent.network.proxy_bench import HERE, Bench, needs_haproxy, with_bench
 from tests.cluster.harness import free_port, patiently
@@ -30,10 +32,8 @@ FULL = Trouble(
 
 @pytest.mark.slow
 @needs_haproxy
-@pytest.mark.parametrize(("protocol", "kept"), [("tcp", LIMIT), ("http", LIMIT - 1)])
-def test_a_replica_that_hangs_stops_no_other_service(
-    tmp_path: Path, protocol: str, kept: int
-) -> None:
+@pytest.mark.parametrize("protocol", ["tcp", "http"])
+def test_a_replica_that_hangs_stops_no_other_service(tmp_path: Path, protocol: str) -> None:
     async def story(bench: Bench) -> None:
         port, process, setting = free_port(), bench.process, Setting(connections_max=LIMIT)
         hung = stack.enter_context(socket.create_server((HERE, 0))).getsockname()[1]
@@ -50,10 +50,10 @@ def test_a_replica_that_hangs_stops_no_other_service(
         await process.start()
         stack.callback(process.kill)
         for count in range(LIMIT + 10):
-            await bench.has_clients(min(count, kept))
+            await bench.has_clients(min(count, LIMIT))
             client = stack.enter_context(socket.create_connection((HERE, port)))
             client.sendall(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n")
-        await bench.has_clients(kept)
+        await bench.has_clients(LIMIT)
         assert await overloads(process.socket, layout, LIMIT, ()) == (FULL,)
         assert await asyncio.wait_for(patiently(bench.answers), 60)
 
@@ -63,10 +63,8 @@ def test_a_replica_that_hangs_stops_no_other_service(
 
 @pytest.mark.slow
 @needs_haproxy
-@pytest.mark.parametrize(("protocol", "kept"), [("tcp", LIMIT), ("http", LIMIT - 1)])
-def test_the_successor_of_a_replica_that_hangs_gets_requests(
-    tmp_path: Path, protocol: str, kept: int
-) -> None:
+@pytest.mark.parametrize("protocol", ["tcp", "http"])
+def test_the_successor_of_a_replica_that_hangs_gets_requests(tmp_path: Path, protocol: str) -> None:
     async def story(bench: Bench) -> None:
         async def put(task: int, port: int) -> None:
             own = [Listen(target=80, published=bench.port, application=protocol)]
@@ -80,14 +78,14 @@ def test_the_successor_of_a_replica_that_hangs_gets_requests(
         hung = stack.enter_context(socket.create_server((HERE, 0))).getsockname()[1]
         await put(1, hung)
         first = await bench.workers()
-        for count in range(kept):
+        for count in range(LIMIT):
             client = stack.enter_context(socket.create_connection((HERE, bench.port)))
             client.sendall(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n")
             await bench.has_clients(count + 1)
         await put(1, hung)
         assert (proxy.overloads, await bench.workers()) == ((FULL,), first)
         await put(2, bench.target)
-        assert (proxy.overloads, [*(await proxy.busy()).values()]) == ((), [kept])
+        assert (proxy.overloads, [*(await proxy.busy()).values()]) == ((), [LIMIT])
         assert await asyncio.wait_for(patiently(bench.answers), 60)
 
     with ExitStack() as stack:
@@ -101,6 +99,42 @@ def test_half_closed_requests_count_three_times_and_a_full_proxy_comes_first() -
     assert troubles_in(answer, layout, LIMIT, ()) == (FULL,)
     found = troubles_in(f"{answer}\nother,FRONTEND,19", layout, LIMIT, ())
     assert [one.service for one in found] == [NO_SERVICE, FULL.service]
+
+
+def test_a_service_is_not_blamed_for_the_half_closed_requests_of_others() -> None:
+    route = a_route("web", listens=[Listen(target=80, published=80)])
+    layout = layout_of(a_table(route), Machine(addresses=(HERE,)))
+    answer = "# pxname,svname,scur\ndefault.shop.web.80,BACKEND,24\nreopened.in,FRONTEND,33"
+    assert troubles_in(answer, layout, 100, ()) == ()
+
+
+async def test_no_former_worker_is_ended_to_make_room(tmp_path: Path) -> None:
+    class Crowded(MasterSocket):
+        async def processes(self) -> Processes:
+            return Processes(1, 0, (os.getpid(),), (os.getpid(),) * FORMER_MAX)
+
+    assert not await needs_new_worker(Crowded(tmp_path / "none"), LIMIT)
+
+
+@pytest.mark.slow
+@needs_haproxy
+def test_requests_by_host_name_are_refused_beyond_the_limit(tmp_path: Path) -> None:
+    async def story(bench: Bench) -> None:
+        bench.proxy._setting = replace(bench.proxy._setting, connections_max=LIMIT)
+        hung = stack.enter_context(socket.create_server((HERE, 0))).getsockname()[1]
+        rules = [Rule(host="x", target=80)]
+        route = a_route("hung", a_target(1, hung, address=HERE), rules=rules)
+        layout = layout_of(a_table(route), Machine(addresses=(HERE,)))
+        entrance = replace(layout.entrances[0], binds=(Place(HERE, bench.port),))
+        await bench.proxy.put(replace(layout, entrances=(entrance,)))
+        for count in range(LIMIT):
+            client = stack.enter_context(socket.create_connection((HERE, bench.port)))
+            client.sendall(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n")
+            await bench.has_clients(count + 1)
+        assert await asyncio.wait_for(bench.get(), 60) == "HTTP/1.1 503 Service Unavailable"
+
+    with ExitStack() as stack:
+        with_bench(tmp_path, story)
 
 
 async def test_a_proxy_that_does_not_answer_solves_nothing(tmp_path: Path) -> None:
