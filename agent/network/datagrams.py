@@ -25,8 +25,11 @@ BYTES_MAX: Final = 65_535
 DATAGRAMS_PER_TURN: Final = 64
 """Datagrams that are read from one socket before other work gets its turn."""
 CONVERSATIONS_MAX: Final = 2_000
-"""Clients at the same time, each with its own socket; a new one replaces the one that was silent
-longest."""
+"""Clients of one service at the same time, each with its own socket; a new one replaces the one
+that was silent longest."""
+FULL_SERVICES_MAX: Final = 4
+"""The same happens among the clients of all services when they are this many times as many. Each
+takes one of the machine's ephemeral ports."""
 PART_OF_FILES: Final = 4
 """Ports and clients may each use this fraction (1/n) of the agent's limit of open files: without
 free descriptors the agent could reach neither its servers nor the engine."""
@@ -78,15 +81,23 @@ class Datagrams:
     """Listens at the places of *ways*, which may change at any time."""
 
     def __init__(
-        self, clock: Clock, ports_max: int = 0, neighbours: Neighbours | None = None
+        self,
+        clock: Clock,
+        ports_max: int = 0,
+        neighbours: Neighbours | None = None,
+        clients_max: int = CONVERSATIONS_MAX,
     ) -> None:
-        """*ports_max*: the most places; 0 derives it from the limit of open files."""
+        """*ports_max*: the most places; 0 derives it from the limit of open files. *clients_max*:
+        the most clients of one service."""
         self._clock = clock
         self._ports_max = ports_max or limit() // PART_OF_FILES
-        self._clients_max = min(CONVERSATIONS_MAX, limit() // PART_OF_FILES)
+        self._clients_max = clients_max
+        self._all_clients_max = min(FULL_SERVICES_MAX * clients_max, limit() // PART_OF_FILES)
         self._listeners: dict[Place, _Listener] = {}
         self._conversations: dict[_Conversation, None] = {}
         """Least recently active first."""
+        self._by_service: dict[ServiceKey, dict[_Conversation, None]] = {}
+        """The same for each service."""
         self._holders = Holders("udp")
         self._neighbours = neighbours or Neighbours(clock)
 
@@ -95,14 +106,15 @@ class Datagrams:
         for place in [place for place in self._listeners if place not in ways]:
             self._listeners.pop(place).close()
         new = [place for place in ways if place not in self._listeners]
-        refused = self._listen(new)
+        refused = self._listen(new, ways)
         for place in refused.keys() & self._listeners.keys():
             self._listeners.pop(place).close()
         for place, listener in self._listeners.items():
+            listener.service = ways[place].service
             listener.lead(ways[place].targets)
         return refused
 
-    def _listen(self, new: Sequence[Place]) -> Mapping[Place, str]:
+    def _listen(self, new: Sequence[Place], ways: Ways) -> Mapping[Place, str]:
         """Listen at *new* places. Returns those to leave alone, with the reasons."""
         refused: dict[Place, str] = {}
         beyond: dict[Place, str] = {}
@@ -111,7 +123,7 @@ class Datagrams:
                 beyond[place] = f"the agent has {self._ports_max} such ports already"
                 continue
             try:
-                self._listeners[place] = _Listener(place, self)
+                self._listeners[place] = _Listener(place, ways[place].service, self)
             except OSError as error:
                 refused[place] = why_not(error)
         holders = self._holders.of(refused)
@@ -129,19 +141,27 @@ class Datagrams:
 
     def begun(self, conversation: "_Conversation") -> None:
         """Count a new conversation."""
-        if len(self._conversations) >= self._clients_max:
+        own = self._by_service.get(conversation.service, {})
+        if len(own) >= self._clients_max:
+            self.ended(next(iter(own)))
+        elif len(self._conversations) >= self._all_clients_max:
             self.ended(next(iter(self._conversations)))
         self.spoke(conversation)
 
     def spoke(self, conversation: "_Conversation") -> None:
         """Note activity in a conversation."""
         conversation.last = self._clock.monotonic()
-        self._conversations.pop(conversation, None)
-        self._conversations[conversation] = None
+        for order in (self._conversations, self._by_service.setdefault(conversation.service, {})):
+            order.pop(conversation, None)
+            order[conversation] = None
 
     def ended(self, conversation: "_Conversation") -> None:
         """Remove a conversation that has ended."""
         self._conversations.pop(conversation, None)
+        own = self._by_service[conversation.service]
+        del own[conversation]
+        if not own:
+            del self._by_service[conversation.service]
         conversation.close()
 
     def _sweep(self, before: float) -> None:
@@ -154,7 +174,8 @@ class Datagrams:
 class _Listener:
     """Receives the datagrams of one place."""
 
-    def __init__(self, place: Place, all_of_them: Datagrams) -> None:
+    def __init__(self, place: Place, service: ServiceKey, all_of_them: Datagrams) -> None:
+        self.service = service
         self._all = all_of_them
         self._targets: Sequence[tuple[Place, int]] = ()
         self._of: dict[tuple[str, int], _Conversation] = {}
@@ -223,7 +244,7 @@ class _Conversation:
     def __init__(
         self, listener: _Listener, client: tuple[str, int], target: Place, all_of_them: Datagrams
     ) -> None:
-        self.target = target
+        self.target, self.service = target, listener.service
         self.last = 0.0
         """The time of the last datagram."""
         self._listener, self._client, self._all = listener, client, all_of_them

@@ -3,7 +3,7 @@
 import asyncio
 import socket
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import ExitStack, asynccontextmanager
 
 import pytest
 
@@ -175,6 +175,31 @@ def test_datagrams_are_led_from_every_address_to_the_targets_that_have_the_port(
         Place("10.210.0.2", 53): way,
         Place("192.0.2.9", 5353): way,
     }
+
+
+@pytest.mark.parametrize(
+    ("services", "clients", "answer"),
+    [(["stats"], 20, "a 2"), (["dns"], 2, "b 2"), (["w", "x", "y", "z"], 2, "b 2")],
+)
+async def test_a_client_is_dropped_only_if_its_service_or_the_node_is_full(
+    services: list[str], clients: int, answer: str
+) -> None:
+    place, *others = (Place("127.0.0.1", port) for port in free_ports(1 + len(services)))
+    a, b = Echo("a"), Echo("b")
+    ways = {place: a_way(a, b)}
+    for other, name in zip(others, services, strict=True):
+        ways[other] = Way(DNS._replace(service=name), 53, ((a.place, 100),))
+    datagrams = Datagrams(HandClock(), clients_max=2)
+    assert datagrams.put(ways) == {}
+    async with asyncio.TaskGroup() as group:
+        with ExitStack() as kept, _a_socket() as quiet:
+            for end in (a.close, b.close, group.create_task(datagrams.run()).cancel):
+                kept.callback(end)
+            await asyncio.sleep(0)
+            first = await ask(quiet, place, "1")
+            for other in others * clients:
+                await ask(kept.enter_context(_a_socket()), other, "?")
+            assert [first, await ask(quiet, place, "2")] == ["a 1", answer]
 
 
 async def test_ports_leave_the_agent_files_for_all_else() -> None:
