@@ -261,7 +261,7 @@ class BehindFirewall(Loading):
     async def pulls(self, *_: Any) -> docker.APIClient:
         return await self.connect()
 
-    async def pull(self, *_: Any, **__: Any) -> Any:
+    async def look_up(self, *_: Any, **__: Any) -> Any:
         await asyncio.Event().wait()
 
 
@@ -320,4 +320,5 @@ def test_a_renewed_docker_login_needs_no_restart_of_the_agent(
     asyncio.run(engine.close())
 
     assert api.passwords == ["old", "new", "new"]
-    assert readers == {"docker-pull"}  # a home folder that hangs must not block inspections
+    # A home folder that hangs must not block inspections.
+    assert readers == {"docker-pull" if pulls else "docker-lookup"}

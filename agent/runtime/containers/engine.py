@@ -122,6 +122,7 @@ class Engine:
         self._reads = ShortCalls(READS_AT_ONCE_MAX, "docker-read")
         self._kills = ThreadPoolExecutor(KILLS_AT_ONCE_MAX, "docker-kill")
         self._registry = ThreadPoolExecutor(PULLS_AT_ONCE_MAX, "docker-pull")
+        self._lookups = ShortCalls(PULLS_AT_ONCE_MAX, "docker-lookup")
         self._api: docker.APIClient | None = None
         self._pulls: dict[int, docker.APIClient] = {}
 
@@ -178,6 +179,11 @@ class Engine:
         RuntimeFailure; passes on NotFound."""
         return await self._in(self._registry, call, *args, **kwargs)
 
+    async def look_up(self, call: Callable[[], _T]) -> _T:
+        """Like `pull`, for a question to a registry. It does not wait behind pulls: without an
+        answer in time, a release takes the nodes' copy of the image, which may be older."""
+        return await self._in(self._lookups, call)
+
     async def open(
         self,
         method: str,
@@ -226,7 +232,7 @@ class Engine:
     async def close(self) -> None:
         """End the threads without waiting for running calls."""
         changes = (self._changes, self._mounts, self._removals, self._kills)
-        for pool in (*changes, self._reads.threads, self._registry):
+        for pool in (*changes, self._reads.threads, self._lookups.threads, self._registry):
             pool.shutdown(wait=False, cancel_futures=True)
         self._forget_clients()
 

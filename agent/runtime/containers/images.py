@@ -163,7 +163,7 @@ class Images:
                 return ask(with_tag(image), auth)
 
         try:
-            found = await self._engine.pull(look_up)
+            found = await self._engine.look_up(look_up)
         except docker.errors.NotFound as missing:
             raise RuntimeFailure(str(missing.explanation), image_missing=True) from missing
         return f"{repository_of(image)}@{found['Descriptor']['digest']}"
