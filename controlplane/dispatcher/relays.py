@@ -18,7 +18,11 @@ In = TypeVar("In")
 Out = TypeVar("Out")
 
 RELAYS_MAX: Final = 1_000
-"""Relays of output and commands through one server; more are refused."""
+"""Relays through one server; more are refused, except for the following."""
+SPARE_FOR_COMMANDS: Final = 200
+"""Further ones for commands: readers of logs must not stop `exec` and autoscaling by `lag`."""
+SPARE_FOR_IMAGES: Final = SPARE_FOR_COMMANDS + 200
+"""Further ones for images, without which releases and moved replicas cannot start."""
 CHUNKS_WAITING_MAX: Final = 32
 """Messages of one stream that are buffered for a slow reader; at the limit, the writer waits."""
 LOG_CHUNKS_WAITING_MAX: Final = 8
@@ -96,7 +100,7 @@ class Relays:
         """A command in a task; `start.stream` is filled in here. Raises Unavailable."""
         relay: ExecRelay = Relay(self._number(), node)
         start.stream = relay.number
-        async with self._opened(relay, pb.ServerMessage(start_exec=start)):
+        async with self._opened(relay, pb.ServerMessage(start_exec=start), SPARE_FOR_COMMANDS):
             yield relay
 
     @asynccontextmanager
@@ -104,7 +108,7 @@ class Relays:
         """An image from the engine of a node; `start.stream` is filled in. Raises Unavailable."""
         relay: SourceRelay = Relay(self._number(), node, PARTS_WAITING_MAX)
         start.stream = relay.number
-        async with self._opened(relay, pb.ServerMessage(start_send_image=start)):
+        async with self._opened(relay, pb.ServerMessage(start_send_image=start), SPARE_FOR_IMAGES):
             yield relay
 
     @asynccontextmanager
@@ -112,7 +116,9 @@ class Relays:
         """An image for the engine of a node; `start.stream` is filled in. Raises Unavailable."""
         relay: SinkRelay = Relay(self._number(), node, PARTS_WAITING_MAX)
         start.stream = relay.number
-        async with self._opened(relay, pb.ServerMessage(start_receive_image=start)):
+        async with self._opened(
+            relay, pb.ServerMessage(start_receive_image=start), SPARE_FOR_IMAGES
+        ):
             yield relay
 
     def claim(self, number: int, node: NodeName) -> AnyRelay:
@@ -130,10 +136,13 @@ class Relays:
                 relay.end(lost(node))
 
     @asynccontextmanager
-    async def _opened(self, relay: AnyRelay, message: pb.ServerMessage) -> AsyncIterator[None]:
-        if len(self._open) >= RELAYS_MAX:
+    async def _opened(
+        self, relay: AnyRelay, message: pb.ServerMessage, spare: int = 0
+    ) -> AsyncIterator[None]:
+        if len(self._open) >= RELAYS_MAX + spare:
             raise Unavailable(
-                f"{RELAYS_MAX} streams go through this server already", remedy="try again later"
+                f"{len(self._open)} streams go through this server already",
+                remedy="end some `orbctl logs` or `orbctl exec`, or try again later",
             )
         self._open[relay.number] = relay
         try:
