@@ -17,6 +17,7 @@ from agent.network.dns_packet import (
     refusal,
     write_answer,
 )
+from agent.network.dns_slots import Owner, Slots
 from agent.network.kept_port import KeptPort
 from agent.network.names import ZONE, Names
 from agent.runtime.names import Caller, Callers
@@ -29,12 +30,12 @@ UDP_BYTES_MAX: Final = 512
 """A longer answer is truncated: the client asks again over TCP."""
 TCP_BYTES_MAX: Final = 65_535
 FORWARDS_MAX: Final = 1_000
-"""Questions that are forwarded at the same time; a further one is refused."""
+"""Questions of one service that are forwarded at the same time; a further one is dropped."""
 FORWARD_SECONDS: Final = 2.0
 """The time limit of one resolver of the node; then the next one is asked."""
 ROUNDS_MAX: Final = 2
 CONNECTIONS_MAX: Final = 200
-"""TCP connections at the same time; a further one is closed."""
+"""TCP connections of one service at the same time; a further one is closed."""
 CONNECTION_SECONDS: Final = 10.0
 """An idle connection is closed after this time."""
 RESOLVERS_MAX: Final = 3
@@ -44,6 +45,8 @@ SYSTEMD_STUB: Final = "127.0.0.53"
 """The address of systemd-resolved, which lists its own resolvers in another file."""
 DEFAULT_RESOLVERS: Final = ("127.0.0.1",)
 """What the C library asks if `resolv.conf` is missing or names no resolver."""
+DROPPED: Final = "too many questions of a caller wait for resolvers: further ones are dropped"
+CLOSED: Final = "a caller has too many connections: further ones are closed"
 _LENGTH: Final = struct.Struct("!H")
 log = Logger("dns")
 
@@ -74,8 +77,8 @@ class Dns:
         self._server: asyncio.AbstractServer | None = None
         self._ended = asyncio.Event()
         self._runs = False
-        self._forwards = 0
-        self._connections = 0
+        self._forwards = Slots(FORWARDS_MAX, clock, DROPPED)
+        self._connections = Slots(CONNECTIONS_MAX, clock, CLOSED)
         self.names: Names | None = None
         """The names of services; None: not known yet."""
 
@@ -125,10 +128,12 @@ class Dns:
             return
         if not self._runs and len(self._early) < FORWARDS_MAX:
             self._early.append((data, sender))
-        if self._forwards >= FORWARDS_MAX or not self._runs:
-            return
-        self._forwards += 1
-        self._group.create_task(self._reply(data, sender))
+        owner = self._owner(sender[0])
+        if self._runs and self._forwards.take(owner):
+            self._group.create_task(self._reply(data, sender, owner))
+
+    def _owner(self, sender: str) -> Owner:
+        return _service(self.callers.known.get(sender)) or sender
 
     def _known(self, data: bytes, sender: str) -> bytes:
         """The answer, if no resolver must be asked."""
@@ -138,15 +143,15 @@ class Dns:
         answer = self.names.answer(question, _service(self.callers.known[sender]))
         return b"" if answer is None else write_answer(question, answer, ZONE, UDP_BYTES_MAX)
 
-    async def _reply(self, data: bytes, sender: tuple[str, int]) -> None:
+    async def _reply(self, data: bytes, sender: tuple[str, int], owner: Owner) -> None:
         try:
             answer = await self._answered(data, sender[0], UDP_BYTES_MAX, self._ask_udp)
-            if answer:
+            if answer and not self._transport.is_closing():
                 self._transport.sendto(answer, sender)
         except Exception as error:  # noqa: BLE001 - other queries must be answered
             log.failure("a question was not answered", error)
         finally:
-            self._forwards -= 1
+            self._forwards.release(owner)
 
     async def _answered(
         self,
@@ -214,10 +219,13 @@ class Dns:
 
     async def _connected(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Answer the questions of a TCP connection one by one."""
-        self._connections += 1
+        peer = cast("tuple[str, int]", writer.get_extra_info("peername"))
+        owner = self._owner(peer[0])
+        if not self._connections.take(owner):
+            writer.close()
+            return
         try:
-            peer = cast("tuple[str, int]", writer.get_extra_info("peername"))
-            while self._connections <= CONNECTIONS_MAX:
+            while True:
                 async with asyncio.timeout(CONNECTION_SECONDS):
                     data = await _read_message(reader)
                 if not data or len(data) > QUESTION_BYTES_MAX:
@@ -227,7 +235,7 @@ class Dns:
         except (OSError, TimeoutError) as error:
             log.debug("a connection ended", why=error)
         finally:
-            self._connections -= 1
+            self._connections.release(owner)
             writer.close()
 
 

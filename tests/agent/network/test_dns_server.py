@@ -8,7 +8,7 @@ from random import Random
 import pytest
 
 from agent.network.dns_packet import Code, refusal
-from agent.network.dns_server import PORT, Dns
+from agent.network.dns_server import CONNECTIONS_MAX, DROPPED, FORWARDS_MAX, PORT, Dns
 from agent.network.kept_port import MARK, KeptPort
 from agent.runtime.names import Caller, NoCallers
 from orb.clock import SystemClock
@@ -122,6 +122,62 @@ def test_questions_wait_while_the_agent_is_started_again() -> None:
         await asyncio.sleep(0)
 
     asyncio.run(main())
+
+
+class SlowCallers(NoCallers):
+    """One caller is known and has no resolvers. The questions of all others wait."""
+
+    known = {"127.0.0.1": Caller(ServiceKey("prod", "shop", "web"), ())}  # noqa: RUF012
+
+    async def look(self, address: str) -> Caller | None:  # noqa: ARG002 - all the same
+        await asyncio.Event().wait()
+        return None
+
+
+async def test_waiting_questions_of_one_caller_leave_room_for_others(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    dns = Dns(ADDRESS, SystemClock(), SlowCallers(), Random(1))
+    await dns.start()
+    running = asyncio.ensure_future(dns.run())
+    asking, asker = await asyncio.get_running_loop().create_datagram_endpoint(
+        Asker, local_addr=("127.0.0.1", 0), remote_addr=(ADDRESS, PORT)
+    )
+    try:
+        for _ in range(3 * FORWARDS_MAX):
+            dns.received(QUESTION, (f"{OWN}.64", 4_000))
+        asking.sendto(QUESTION)
+        async with asyncio.timeout(5):
+            assert await asker.answer == refusal(QUESTION, Code.FAILED)
+    finally:
+        asking.close()
+        running.cancel()
+        await asyncio.gather(running, return_exceptions=True)
+        dns.end()
+
+    assert [one.getMessage() for one in caplog.records if one.name == "orb.dns"] == [DROPPED]
+
+
+async def test_connections_of_one_caller_leave_room_for_others() -> None:
+    dns = Dns(ADDRESS, SystemClock(), SlowCallers(), Random(1))
+    await dns.start()
+    connections = [
+        await asyncio.open_connection(ADDRESS, PORT, local_addr=(address, 0))
+        for address in [f"{OWN}.64"] * CONNECTIONS_MAX + ["127.0.0.1"]
+    ]
+    reader, writer = connections[-1]
+    length = len(QUESTION).to_bytes(2, "big")
+    try:
+        writer.write(length + QUESTION)
+        writer.write_eof()
+        assert await reader.read() == length + refusal(QUESTION, Code.FAILED)
+    finally:
+        for reader, writer in connections:
+            writer.write_eof()
+            await reader.read()
+            writer.close()
+        dns.end()
+        await asyncio.sleep(0)
 
 
 def test_the_process_that_keeps_the_port_can_be_found_at_once() -> None:
