@@ -61,12 +61,16 @@ async def run_until_received(
     _raise_first((doing, listening))
 
 
-async def run_to_its_end(work: Coroutine[object, object, T]) -> T:
-    """Run *work* to its end, even if the caller is cancelled meanwhile."""
+async def run_to_its_end(
+    work: Coroutine[object, object, T], on_cancel: Callable[[], None] = lambda: None
+) -> T:
+    """Run *work* to its end, even if the caller is cancelled meanwhile. Then *on_cancel* may tell
+    it to end early."""
     doing = asyncio.ensure_future(work)
     try:
         await asyncio.wait({doing})  # `shield` would log its error since Python 3.14
     except asyncio.CancelledError:
+        on_cancel()
         # Nobody needs its error, and asyncio would log it; also after a second cancellation.
         doing.add_done_callback(lambda done: done.cancelled() or done.exception())
         await asyncio.wait({doing})

@@ -1,6 +1,7 @@
 """Previews a change: makes its checks and simulates it on a copy of the state."""
 
 import asyncio
+import threading
 from dataclasses import replace
 from typing import Final
 
@@ -72,8 +73,11 @@ class Plans:
                 await check_undo(look.state, command)
             command = as_understood(look, command)
             copy = fork(look.state)  # before any await: the thread must not see later changes
-            # A thread cannot be cancelled, so the turn lasts until it has ended.
-            view = await run_to_its_end(asyncio.to_thread(_rehearse, copy, command, app, look.now))
+            # A thread cannot be cancelled, so the turn lasts until it has ended. It must end
+            # soon after the caller has gone: commands such as `down` need a turn too.
+            gone = threading.Event()
+            simulation = asyncio.to_thread(_rehearse, copy, command, app, look.now, gone)
+            view = await run_to_its_end(simulation, on_cancel=gone.set)
             if view.lacking and (why := idle_though_full(look)):
                 view = replace(view, notes=(*view.notes, why))
             view = replace(view, notes=(*view.notes, *notes))
@@ -91,8 +95,10 @@ def _change(request: pb.PlanRequest) -> tuple[ApplyApp | UndoRelease, AppKey]:
     raise InvalidInput("`change` is neither an apply nor an undo")
 
 
-def _rehearse(state: State, command: ApplyApp | UndoRelease, app: AppKey, now: Millis) -> PlanView:
-    course = play(state, command, app, now)
+def _rehearse(
+    state: State, command: ApplyApp | UndoRelease, app: AppKey, now: Millis, gone: threading.Event
+) -> PlanView:
+    course = play(state, command, app, now, is_late=gone.is_set)
     if isinstance(course.answer, Refused):
         raise refusal(course.answer)
     view = plan_of(course)

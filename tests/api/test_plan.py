@@ -40,12 +40,14 @@ class Threads(ThreadPoolExecutor):
         super().__init__()
         self.go = threading.Event()
         self.begun = asyncio.Semaphore(0)
+        self.simulations: list[Future[Any]] = []
 
     def submit(self, work: Callable[..., Any], /, *given: Any, **named: Any) -> Future[Any]:
         if "_rehearse" not in repr(work):
             return super().submit(work, *given, **named)
         self.begun.release()
-        return super().submit(lambda: self.go.wait() and work(*given, **named))
+        self.simulations.append(super().submit(lambda: self.go.wait() and work(*given, **named)))
+        return self.simulations[-1]
 
 
 async def test_a_cancelled_plan_keeps_its_turn_until_its_simulation_has_ended() -> None:
@@ -65,6 +67,23 @@ async def test_a_cancelled_plan_keeps_its_turn_until_its_simulation_has_ended() 
     await waiting
     await asyncio.wait(cancelled)
     assert (begun, cluster.looks) == (PLANS_AT_ONCE, PLANS_AT_ONCE + 1)
+
+
+async def test_only_the_simulation_of_a_cancelled_plan_ends_early() -> None:
+    threads, plans = Threads(), Plans(Cluster())
+    asyncio.get_running_loop().set_default_executor(threads)
+    whole = asyncio.ensure_future(plans.plan(REQUEST))
+    await threads.begun.acquire()
+    cancelled = asyncio.ensure_future(plans.plan(REQUEST))
+    await threads.begun.acquire()
+
+    cancelled.cancel()
+    await asyncio.sleep(0)
+    threads.go.set()
+    await asyncio.wait([whole, cancelled])
+
+    cut = "the simulation of this release stopped early: it takes too many steps"
+    assert [one.result().notes for one in threads.simulations] == [(), (cut,)]
 
 
 def test_manifests_of_the_first_release_are_understood_beside_its_servers() -> None:
