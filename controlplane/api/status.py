@@ -25,6 +25,7 @@ from controlplane.api.nodes import listed, natural, obstacles
 from controlplane.api.paused_services import why_no_return
 from controlplane.api.rollouts import under_way
 from controlplane.api.services import is_in_trouble, services, why_it_cannot_wake, why_nowhere
+from controlplane.api.shown_problems import Group, shown_first
 from controlplane.api.traffic import problems, refusal, unanswered
 from controlplane.api.unmoved_sidecars import why_unmoved
 from controlplane.dispatcher.cloned_machines import CLONE_WAITS_S, Twins
@@ -60,7 +61,7 @@ def status(look: Look, wanted: Filter) -> StatusView:
         servers=_servers(look),
         nodes=_node_counts(look),
         services=_service_counts(look, views),
-        problems=_bounded(list(_problems(look, views, wanted)), "problems"),
+        problems=_bounded(_problems(look, views, wanted), "problems"),
         brake_since=look.state.brake_since,
         reserved=amounts(sum(reserved, Resources())),
         resources=amounts(sum((node.facts.capacity for node in alive), Resources())),
@@ -116,9 +117,12 @@ def _service_counts(look: Look, views: tuple[ServiceView, ...]) -> dict[str, int
     }
 
 
-def _problems(look: Look, views: tuple[ServiceView, ...], wanted: Filter) -> Iterator[str]:
+def _problems(look: Look, views: tuple[ServiceView, ...], wanted: Filter) -> list[str]:
     """The problems, worst first. If one check fails, the others still report."""
     survey = look.survey
+    of_services: dict[Callable[[], Iterator[str]], Group] = {
+        partial(_of_service, look, survey, x): ("services", x.environment, x.app) for x in views
+    }
     looks: tuple[Callable[[], Iterator[str]], ...] = (
         lambda: agreement.problems(look.agreement),
         lambda: _of_decisions(look),
@@ -132,7 +136,7 @@ def _problems(look: Look, views: tuple[ServiceView, ...], wanted: Filter) -> Ite
         lambda: unconnected_networks.problems(look),
         lambda: registries.problems(look.state, look.refusals),
         lambda: capacity.problems(look),
-        *(partial(_of_service, look, survey, view) for view in views),
+        *of_services,
         lambda: separate_copies.problems(look, wanted),
         lambda: left_files.problems(look, wanted),
         lambda: _of_majorities(look, views),
@@ -141,11 +145,14 @@ def _problems(look: Look, views: tuple[ServiceView, ...], wanted: Filter) -> Ite
         lambda: _of_identities(look),
         lambda: _of_clocks(look),
     )
-    for find in looks:
+    found: list[tuple[Group, str]] = []
+    for kind, find in enumerate(looks):
         try:
-            yield from list(find())
+            lines = list(find())
         except Exception as error:  # noqa: BLE001 - `status` is needed most when something is wrong
-            yield f"a part of this status: {reported(error, 'status')}"
+            lines = [f"a part of this status: {reported(error, 'status')}"]
+        found += [(of_services.get(find, (str(kind),)), line) for line in lines]
+    return shown_first(found, PROBLEMS_MAX)
 
 
 def _of_expired(look: Look) -> Iterator[str]:
