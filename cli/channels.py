@@ -47,6 +47,9 @@ REDIAL_S: Final = 0.03
 """The same if the next attempt may reach the leader through a load balancer."""
 CONNECTIONS_MAX: Final = 5
 """Connections that a bidirectional stream tries while other requests give them up."""
+PLAN_S: Final = 300.0
+"""The timeout for a plan, in seconds: that of thousands of replicas can take minutes."""
+STILL_PLANNING: Final = f"Waiting up to {PLAN_S / 60:.0f} minutes for the server's plan …"
 UNANSWERED: Final = "\nThe servers had not answered yet: the change may or may not have been made."
 LOST_ANSWER: Final = "; an answer was lost, so the change may or may not have been made"
 LOST_BEFORE: Final = "\nbefore that an answer was lost, so the change may or may not have been made"
@@ -79,7 +82,7 @@ _OPTIONS: Final = (
 
 class Channels:
     """The connections to the servers of one context, and the last known leader. *warn* gets a
-    message if a change is cancelled before its answer."""
+    message if a change is cancelled before its answer, or if a plan is slow."""
 
     def __init__(
         self,
@@ -127,6 +130,14 @@ class Channels:
             if method not in READS:
                 raise
             raise _too_slow(seconds) from None
+
+    async def plan(self, request: pb.PlanRequest) -> pb.PlanReply:
+        """Like `call`, with time for the simulation of a large app."""
+        notice = asyncio.get_running_loop().call_later(ANSWER_S, self._warn, STILL_PLANNING)
+        try:
+            return await self.call("Plan", request, pb.PlanReply, PLAN_S)
+        finally:
+            notice.cancel()
 
     async def _request(
         self,

@@ -216,8 +216,7 @@ class Client:
 
     async def plan(self, request: pb.ApplyRequest) -> PlanView:
         """Preview an apply request without changing anything."""
-        asked = pb.PlanRequest(apply=request)
-        reply = await self.channels.call("Plan", asked, pb.PlanReply)
+        reply = await self.channels.plan(pb.PlanRequest(apply=request))
         return to_record(reply.plan, PlanView)
 
     async def plan_undo(
@@ -231,8 +230,7 @@ class Client:
     ) -> PlanView:
         """Preview an undo without changing anything."""
         undo = undo_request(environment, app, release, services, with_secrets=with_secrets)
-        asked = pb.PlanRequest(undo=undo)
-        reply = await self.channels.call("Plan", asked, pb.PlanReply)
+        reply = await self.channels.plan(pb.PlanRequest(undo=undo))
         return to_record(reply.plan, PlanView)
 
     async def scale(

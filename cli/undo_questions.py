@@ -54,11 +54,21 @@ async def target_of(
     if number is not None:
         return Target(app, services, current)
     if current.automatic and not services:
-        await client.plan_undo(environment, app, None)  # fails before the confirmation prompt
+        await _check_possible(client, current)
     if secret := await _skipped_secret(client, current, services):
         return Target(app, services, current, secret=secret)
     undone = 0 if services else await _undone_release(client, environment, current)
     return Target(app, services, current, undone, await _has_just_returned(client, current))
+
+
+async def _check_possible(client: "Client", current: "ReleaseView") -> None:
+    """Raise the error of an impossible undo before the confirmation prompt. It does not wait for
+    the plan of a large app: the undo itself makes the same checks."""
+    import asyncio
+
+    with suppress(TimeoutError):
+        async with asyncio.timeout(COMPARE_WITHIN_S):
+            await client.plan_undo(current.environment, current.app, None)
 
 
 async def _skipped_secret(
