@@ -26,6 +26,7 @@ from controlplane.state.drafts import changed
 from controlplane.state.kept_folders import has_better_copy
 from controlplane.state.last_tasks import not_run_on, only_asked
 from controlplane.state.left_data import creates_named_volume, node_with_external
+from controlplane.state.lost_work import is_awaited
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import (
     ATTEMPTS_COUNTED_MAX,
@@ -63,7 +64,8 @@ STARTS_STOPPED_RULES: Final = 3
 RETRIES_ANEW_RULES: Final = 3
 """Since these rules, a release that continues a paused one clears the failures that paused it."""
 KEEPS_FAILURES_RULES: Final = 3
-"""Since these rules, a good task of an older revision does not clear the failures of the newest."""
+"""Since these rules, a good task clears failures even if it is no longer ready at its end, but not
+those of a newer revision or of work with `max_attempts`."""
 COUNTS_ALL_ATTEMPTS_RULES: Final = 2
 """Since these rules, as many failures are stored as `max_attempts` needs."""
 
@@ -355,8 +357,15 @@ def _counts_as_failure(state: State, task: Task) -> bool:
 
 
 def _clears_failures(state: State, stamp: Stamp, task: Task) -> bool:
-    if state.rules >= KEEPS_FAILURES_RULES and not _is_wanted_revision(state, task):
-        return False
+    if state.rules >= KEEPS_FAILURES_RULES:
+        if not _is_wanted_revision(state, task):
+            return False
+        service = state.services[task.replica.owner]
+        is_work = service.spec.is_job or is_awaited(state, service)
+        if is_work and service.spec.restart.attempts_max:
+            return False  # long work that keeps failing would be repeated for ever
+        if task.was_ready_ms >= HEALTHY_AFTER_MS:
+            return True
     return task.ready_since is not None and stamp.now - task.ready_since >= HEALTHY_AFTER_MS
 
 

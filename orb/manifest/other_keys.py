@@ -97,7 +97,11 @@ RESTART_POLICY: Final[Table] = table(
         "only a job gives up after one: a migration that is no job starts when its image arrives, "
         "also in a paused release",
     ),
-    honoured("window", "the time in which attempts count; default: no limit"),
+    honoured(
+        "window",
+        "the time in which attempts count; default: no limit. They return when a task ends that "
+        "was ready for ten minutes, except for jobs and services that others wait for to complete",
+    ),
 )
 UPDATE_CONFIG: Final[Table] = table(
     honoured("delay", "the wait between two steps"),
