@@ -174,6 +174,8 @@ def _fails_at_first(survey: Survey, release: Release) -> Iterator[RollBack]:
     fail within the time of the monitoring period, and keeps failing."""
     if not has_ended_within(survey, release, RELAPSE_MS):
         return
+    if release.status_since == release.at:  # both were corrected, like the times of failures
+        return
     if last_done(survey.state, release.app, release.number) is None:
         for service in _services(survey, release.app):
             for place in survey.unsettled.get(service.key, ()):

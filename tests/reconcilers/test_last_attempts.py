@@ -4,11 +4,12 @@ from dataclasses import replace
 
 import pytest
 
-from controlplane.state.commands import RestartServices
+from controlplane.clock_jumps import ClockJumps
+from controlplane.state.commands import ReportTasks, RestartServices
 from controlplane.state.tables import Task
-from orb.ids import AppKey
+from orb.ids import AppKey, NodeName
 from orb.lifecycle import ReleaseStatus, TaskState
-from orb.spec import Dependency, RestartCondition, RestartPolicy, ServiceSpec
+from orb.spec import Condition, Dependency, Mode, RestartCondition, RestartPolicy, ServiceSpec
 from orb.work import Report
 from tests.factories import a_service_spec
 from tests.reconcilers.settling import Toy, failed
@@ -102,3 +103,38 @@ def test_it_does_not_wait_for_one_whose_health_check_needs_it() -> None:
     toy.behaviour = behaviour
     toy.run(15)
     assert toy.living() == ["db/1@n1 r1 RUNNING", "web/1@n1 r1 RUNNING"]
+
+
+@pytest.mark.parametrize("is_measured", [True, False], ids=["same leader", "new leader"])
+def test_a_clock_from_before_the_first_release_does_not_fail_it(*, is_measured: bool) -> None:
+    toy = rebooted(WEB, 10_000)
+    toy.run(20)
+    toy.jump(-100)
+    toy.jumps = toy.jumps if is_measured else ClockJumps()
+    toy.run(60, step_ms=2_000)
+    assert (toy.release(), restarts(toy)) == ((1, ReleaseStatus.DONE, ""), 2)
+
+
+@pytest.mark.parametrize(("ready_s", "count"), [(500, 3), (700, 4)])
+def test_the_attempts_return_although_it_is_unhealthy_before_it_ends(
+    ready_s: int, count: int
+) -> None:
+    toy = rebooted(WEB, 45)
+    toy.run(46)
+    toy.run(ready_s, step_ms=10_000)
+    last = max(toy.state.tasks.values(), key=lambda task: task.id)
+    for seen in (Report(task=last.id, state=TaskState.RUNNING, ready=False), failed(last)):
+        toy.apply_all([ReportTasks(node=NodeName("n1"), reports=(seen,))])
+    toy.run(20)
+    assert restarts(toy) == count
+
+
+@pytest.mark.parametrize("mode", [Mode.REPLICATED_JOB, Mode.REPLICATED])
+def test_long_work_does_not_get_its_attempts_back(mode: Mode) -> None:
+    toy = Toy(nodes=1)
+    toy.behaviour = lambda task: failed(task) if toy.now - task.created_at > 700_000 else None
+    awaits = (Dependency(service="web", condition=Condition.COMPLETED),)
+    other = [a_service_spec("other", depends_on=awaits)] if mode is Mode.REPLICATED else []
+    toy.apply_app(replace(WEB, mode=mode, depends_on=()), *other)
+    toy.run(5_000, step_ms=20_000)
+    assert (restarts(toy), toy.living()) == (3, [])
