@@ -8,8 +8,12 @@ from agent.runtime.names import some_of
 from orb.clock import Clock
 from orb.ids import ServiceKey
 from orb.logs import Logger
+from orb.open_files import limit
 
 WARN_EVERY_SECONDS: Final = 60.0
+FILES_FOR_ALL_SLOTS: Final = 4_096
+"""An agent with a lower limit of open files has fewer slots in proportion: each takes a socket or
+two, and without free ones the agent could reach neither its servers nor the engine."""
 
 Owner = ServiceKey | str
 """The service of a caller, or its address if that is all that is known."""
@@ -21,7 +25,7 @@ class Slots:
     all together at most twice as many. A refusal logs the *warning*."""
 
     def __init__(self, owner_max: int, clock: Clock, warning: str) -> None:
-        self._free = 2 * owner_max
+        self._free = 2 * owner_max * min(limit(), FILES_FOR_ALL_SLOTS) // FILES_FOR_ALL_SLOTS
         self._held: Counter[Owner] = Counter()
         self._clock, self._warning = clock, warning
         self._warned_at = -math.inf
