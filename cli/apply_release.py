@@ -191,7 +191,7 @@ async def apply_planned(
         return await apply_after_others(client, request, seen, seconds, check=check)
     except Conflict:
         request.ClearField("expected_release")
-        planned = await client.plan(request)
+        planned = await client.plan(request, checks_only=True)
         if planned.changed:
             raise
         return AppliedRelease(app=planned.app, release=planned.release, changed=False)

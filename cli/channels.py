@@ -133,6 +133,8 @@ class Channels:
 
     async def plan(self, request: pb.PlanRequest) -> pb.PlanReply:
         """Like `call`, with time for the simulation of a large app."""
+        if request.checks_only:
+            return await self.call("Plan", request, pb.PlanReply)
         notice = asyncio.get_running_loop().call_later(ANSWER_S, self._warn, STILL_PLANNING)
         try:
             return await self.call("Plan", request, pb.PlanReply, PLAN_S)

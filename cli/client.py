@@ -214,9 +214,9 @@ class Client:
         """Send a prepared apply request."""
         return applied_release(await self._change("Apply", request, pb.ApplyReply))
 
-    async def plan(self, request: pb.ApplyRequest) -> PlanView:
-        """Preview an apply request without changing anything."""
-        reply = await self.channels.plan(pb.PlanRequest(apply=request))
+    async def plan(self, request: pb.ApplyRequest, *, checks_only: bool = False) -> PlanView:
+        """Preview an apply request. *checks_only* only tells whether it would change anything."""
+        reply = await self.channels.plan(pb.PlanRequest(apply=request, checks_only=checks_only))
         return to_record(reply.plan, PlanView)
 
     async def plan_undo(
@@ -227,10 +227,11 @@ class Client:
         *,
         with_secrets: bool = False,
         services: Sequence[str] = (),
+        checks_only: bool = False,
     ) -> PlanView:
-        """Preview an undo without changing anything."""
+        """Preview an undo without changing anything, like `plan`."""
         undo = undo_request(environment, app, release, services, with_secrets=with_secrets)
-        reply = await self.channels.plan(pb.PlanRequest(undo=undo))
+        reply = await self.channels.plan(pb.PlanRequest(undo=undo, checks_only=checks_only))
         return to_record(reply.plan, PlanView)
 
     async def scale(

@@ -48,7 +48,8 @@ async def is_of_other_project(client: "Client", environment: str, here: "Declare
     spec = AppSpec(name=here.app, services=(ServiceSpec(name="none", task=task, replicas=0),))
     project = Project(origin_of(here.named_after, gethostname()))
     try:
-        await client.plan(apply_request(environment, spec, expected=0, project=project))
+        request = apply_request(environment, spec, expected=0, project=project)
+        await client.plan(request, checks_only=True)
     except Conflict as error:
         return not is_outdated(error)
     except InvalidInput:  # servers of another version may have other rules

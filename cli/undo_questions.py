@@ -2,6 +2,7 @@
 
 import sys
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 from cli.apply_release import takes_steps
@@ -63,12 +64,12 @@ async def target_of(
 
 async def _check_possible(client: "Client", current: "ReleaseView") -> None:
     """Raise the error of an impossible undo before the confirmation prompt. It does not wait for
-    the plan of a large app: the undo itself makes the same checks."""
+    a slow answer: the undo itself makes the same checks."""
     import asyncio
 
     with suppress(TimeoutError):
         async with asyncio.timeout(COMPARE_WITHIN_S):
-            await client.plan_undo(current.environment, current.app, None)
+            await client.plan_undo(current.environment, current.app, None, checks_only=True)
 
 
 async def _skipped_secret(
@@ -78,20 +79,18 @@ async def _skipped_secret(
     Servers of 0.1 restore the secret."""
     import asyncio
 
-    app = current.environment, current.app
+    check = partial(client.plan_undo, current.environment, current.app, checks_only=True)
     parts = (one.partition(" ") for one in sorted(changed_parts(current)))
     found = [name for kind, _, name in parts if kind == "secret" and name]
     if found and not current.restores:
         with suppress(OrbError, TimeoutError):
             async with asyncio.timeout(COMPARE_WITHIN_S):
                 if services and changed_parts(current).isdisjoint(services):
-                    restored = await client.plan_undo(
-                        *app, current.number - 1, with_secrets=True, services=services
-                    )
+                    restored = await check(current.number - 1, with_secrets=True, services=services)
                     if not restored.changed:  # it is not the certificate of their hosts either
                         return ""
-                asked = await client.plan_undo(*app, None, services=services)
-                one_back = await client.plan_undo(*app, current.number - 1)
+                asked = await check(None, services=services)
+                one_back = await check(current.number - 1)
                 return found[0] if asked.changed and not one_back.changed else ""
     return ""
 
@@ -104,11 +103,12 @@ async def _undone_release(client: "Client", environment: str, current: "ReleaseV
     last = current.number - 1
     if last < 2 or current.restores or not _is_new(current):
         return 0
+    check = partial(client.plan_undo, environment, current.app, checks_only=True)
     with suppress(OrbError, TimeoutError):
         async with asyncio.timeout(COMPARE_WITHIN_S):
-            before = await client.plan_undo(environment, current.app, last - 1)
+            before = await check(last - 1)
             if not before.changed:
-                between = await client.plan_undo(environment, current.app, last)
+                between = await check(last)
                 return last if between.changed else 0
     return 0
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import threading
+from contextlib import nullcontext
 from dataclasses import replace
 from typing import Final
 
@@ -29,7 +30,7 @@ from controlplane.api.unchecked_ports import notes_on_unchecked_ports
 from controlplane.dispatcher.images import Images
 from controlplane.proposer import refusal
 from controlplane.rehearse.outcome import plan_of
-from controlplane.rehearse.play import fork, play
+from controlplane.rehearse.play import answer_to, fork, play
 from controlplane.state import releases
 from controlplane.state.commands import ApplyApp, Refused, UndoRelease
 from controlplane.state.tables import State
@@ -57,7 +58,7 @@ class Plans:
         """The effects of the change. Raises the errors that the change itself would raise."""
         command, app = _change(request)
         notes: tuple[str, ...] = ()
-        async with self._turn:
+        async with nullcontext() if request.checks_only else self._turn:
             look = await self._reading.look(stale=False)
             check_nothing_lost(look)
             if isinstance(command, ApplyApp):
@@ -72,9 +73,12 @@ class Plans:
                 await check_former_images(look.state, self._images, command)
                 await check_undo(look.state, command)
             command = as_understood(look, command)
+            if request.checks_only:
+                view = _without_simulation(look.state, command, app, look.now)
+                return pb.PlanReply(plan=to_message(view, types_pb2.PlanView))
             copy = fork(look.state)  # before any await: the thread must not see later changes
             # A thread cannot be cancelled, so the turn lasts until it has ended. It must end
-            # soon after the caller has gone: commands such as `down` need a turn too.
+            # soon after the caller has gone: other plans wait for it.
             gone = threading.Event()
             simulation = asyncio.to_thread(_rehearse, copy, command, app, look.now, gone)
             view = await run_to_its_end(simulation, on_cancel=gone.set)
@@ -93,6 +97,18 @@ def _change(request: pb.PlanRequest) -> tuple[ApplyApp | UndoRelease, AppKey]:
         undone = undo_command(request.undo)
         return undone, undone.app
     raise InvalidInput("`change` is neither an apply nor an undo")
+
+
+def _without_simulation(
+    state: State, command: ApplyApp | UndoRelease, app: AppKey, now: Millis
+) -> PlanView:
+    answer = answer_to(state, command, now)
+    if isinstance(answer, Refused):
+        raise refusal(answer)
+    number = state.apps[app].release if app in state.apps else 0
+    return PlanView(
+        environment=app.environment, app=app.app, release=number, changed=answer.changed
+    )
 
 
 def _rehearse(

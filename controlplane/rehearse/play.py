@@ -120,6 +120,11 @@ def play(
     return course
 
 
+def answer_to(state: State, command: Single, now: Millis) -> Answer:
+    """The answer that *command* would get. *state* is not changed."""
+    return _apply(fork(state), command, now)
+
+
 def _note_held_back(course: Course, now: Millis) -> None:
     survey = look(View(state=course.after), now)
     for service in _services(course.after, course.app):

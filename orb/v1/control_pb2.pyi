@@ -179,12 +179,14 @@ class SteerReply(_message.Message):
     def __init__(self, release: _Optional[int] = ..., changed: _Optional[bool] = ..., services: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class PlanRequest(_message.Message):
-    __slots__ = ("apply", "undo")
+    __slots__ = ("apply", "undo", "checks_only")
     APPLY_FIELD_NUMBER: _ClassVar[int]
     UNDO_FIELD_NUMBER: _ClassVar[int]
+    CHECKS_ONLY_FIELD_NUMBER: _ClassVar[int]
     apply: ApplyRequest
     undo: UndoRequest
-    def __init__(self, apply: _Optional[_Union[ApplyRequest, _Mapping]] = ..., undo: _Optional[_Union[UndoRequest, _Mapping]] = ...) -> None: ...
+    checks_only: bool
+    def __init__(self, apply: _Optional[_Union[ApplyRequest, _Mapping]] = ..., undo: _Optional[_Union[UndoRequest, _Mapping]] = ..., checks_only: _Optional[bool] = ...) -> None: ...
 
 class PlanReply(_message.Message):
     __slots__ = ("plan",)

@@ -7,11 +7,15 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import replace
 from typing import Any
 
+import pytest
+
 from controlplane.api.checks import as_understood
 from controlplane.api.look import Look
 from controlplane.api.plan import PLANS_AT_ONCE, Plans
 from controlplane.state.commands import ApplyApp
 from controlplane.state.tables import State
+from orb.cluster import PlanView
+from orb.errors import OrbError
 from orb.spec import Healthcheck
 from orb.v1 import control_pb2 as pb
 from orb.v1 import types_pb2
@@ -84,6 +88,35 @@ async def test_only_the_simulation_of_a_cancelled_plan_ends_early() -> None:
 
     cut = "the simulation of this release stopped early: it takes too many steps"
     assert [one.result().notes for one in threads.simulations] == [(), (cut,)]
+
+
+async def test_checks_need_no_turn_and_no_simulation() -> None:
+    threads, plans = Threads(), Plans(Cluster())
+    asyncio.get_running_loop().set_default_executor(threads)
+    long = [asyncio.ensure_future(plans.plan(REQUEST)) for _ in range(PLANS_AT_ONCE)]
+    for _ in long:
+        await threads.begun.acquire()
+
+    checks = asyncio.ensure_future(
+        plans.plan(pb.PlanRequest(apply=REQUEST.apply, checks_only=True))
+    )
+    await asyncio.sleep(0)
+    found = checks.done() and checks.result().plan
+    threads.go.set()
+    await asyncio.wait([*long, checks])
+
+    expected = PlanView(environment="default", app="shop", release=0, changed=True)
+    assert found == to_message(expected, types_pb2.PlanView)
+
+
+async def test_checks_raise_the_refusal_of_the_whole_plan() -> None:
+    plans, errors = Plans(Cluster()), []
+    outdated = pb.ApplyRequest(spec=REQUEST.apply.spec, expected_release=7)
+    for checks_only in (False, True):
+        with pytest.raises(OrbError) as raised:
+            await plans.plan(pb.PlanRequest(apply=outdated, checks_only=checks_only))
+        errors.append((raised.type, raised.value.message))
+    assert errors[0] == errors[1]
 
 
 def test_manifests_of_the_first_release_are_understood_beside_its_servers() -> None:

@@ -136,6 +136,7 @@ def test_the_app_of_another_project_is_deleted_only_by_its_name(
     assert orbctl("down", "project", "-y").exit_code == 0
     plans = cast("list[PlanRequest]", cluster.asked("Plan"))
     assert [one.apply.origin for one in plans] == [f"{gethostname()}:{home}/project"]
+    assert [one.checks_only for one in plans] == [True]  # it must not wait for other plans
 
 
 @pytest.mark.parametrize("error", ["Outdated", "InvalidInput"])

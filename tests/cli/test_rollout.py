@@ -489,7 +489,9 @@ def test_a_command_in_a_question_has_the_environment(orbctl, cluster) -> None:
 def test_an_undo_of_a_service_says_that_it_skips_a_certificate(
     orbctl, cluster, monkeypatch
 ) -> None:
-    async def plan_undo(_client, _environment, _app, release, *, with_secrets=False, services=()):
+    async def plan_undo(
+        _client, _environment, _app, release, *, with_secrets=False, services=(), **_
+    ):
         return replace(cluster.plan, changed=bool(services) and (with_secrets or not release))
 
     monkeypatch.setattr("cli.client.Client.plan_undo", plan_undo)

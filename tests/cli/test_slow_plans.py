@@ -1,12 +1,14 @@
 """The plan of a large app takes longer than other answers."""
 
 import asyncio
+from dataclasses import replace
 
 import pytest
 
 from cli.channels import Channels
 from cli.client import Client
 from cli.contexts import Context
+from cli.formatting import now
 from cli.rpc_errors import ANSWER_S
 from cli.undo_questions import Target, target_of
 from orb.errors import Unavailable
@@ -52,3 +54,24 @@ def test_a_plan_is_awaited_with_a_note(certificates, takes, expected):
 def test_undo_after_a_rollback_does_not_need_the_plan(certificates):
     client = slow_client(certificates, 1_000, [])
     assert run(target_of(client, "default", "shop", (), None)) == Target("shop", (), ROLLBACK)
+
+
+@pytest.mark.parametrize(
+    ("part", "same_as", "question"),
+    [("web", 1, {"undone": 2}), ("secret key", 2, {"secret": "key"})],
+)
+def test_the_questions_of_undo_need_no_simulation(certificates, part, same_as, question):
+    current = replace(a_release_view(3, parts=(part,)), time=now())
+
+    class Large(Channels):
+        async def plan(self, request):
+            await asyncio.sleep(0 if request.checks_only else 100)
+            return pb.PlanReply(plan={"changed": request.undo.release != same_as})
+
+    class Changed(Client):
+        async def get(self, query):
+            return (current,) if query.kind == "releases" else ()
+
+    context = Context(name="c", servers=(), certificates=certificates["user"].ca.parent)
+    found = run(target_of(Changed(context, Large(context)), "default", "shop", (), None))
+    assert found == Target("shop", (), current, **question)
