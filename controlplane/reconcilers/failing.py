@@ -19,6 +19,7 @@ from controlplane.state.former_revisions import has_been_good, last_done
 from controlplane.state.last_tasks import has_succeeded
 from controlplane.state.lost_work import is_awaited
 from controlplane.state.one_time_tasks import is_asked_for_health
+from controlplane.state.replicas import HEALTHY_AFTER_MS
 from controlplane.state.shares import steps_of
 from controlplane.state.tables import ENDED_TASKS_PER_REPLICA_MAX, Release, Service, State, Task
 from orb.colocation import service_in
@@ -107,11 +108,18 @@ def _has_tried_enough(survey: Survey, release: Release, place: Place) -> bool:
     is_tried = release.status is ReleaseStatus.ROLLING  # it may be a retry, long after it was made
     began_at = release.status_since if is_tried else release.at
     is_old_enough = survey.now - began_at >= FAILED_AFTER_MS
-    if tries >= FAILURES_OF_A_RELEASE_MAX and is_old_enough:
+    if tries >= FAILURES_OF_A_RELEASE_MAX and is_old_enough and not _has_just_run_long(place):
         return True
     is_work = service.spec.is_job or bool(last.fails_as) or is_awaited(survey.state, service)
     was_interrupted = is_work and last.created_at >= began_at  # that is not among its failures
     return (tries > 0 or was_interrupted) and is_over(place, survey.now)
+
+
+def _has_just_run_long(place: Place) -> bool:
+    """Whether too few attempts have failed since a long one. Work keeps the failures before that
+    one only for its `max_attempts`."""
+    own = [t for t in place.ended if t.revision == place.service.revision and has_failed(place, t)]
+    return any(t.was_ready_ms >= HEALTHY_AFTER_MS for t in own[1 - FAILURES_OF_A_RELEASE_MAX :])
 
 
 def _failed_while_monitored(survey: Survey, release: Release, place: Place) -> bool:

@@ -7,9 +7,10 @@ import pytest
 from controlplane.clock_jumps import ClockJumps
 from controlplane.state.commands import ReportTasks, RestartServices
 from controlplane.state.tables import Task
-from orb.ids import AppKey, NodeName
+from orb.ids import AppKey, Millis, NodeName
 from orb.lifecycle import ReleaseStatus, TaskState
 from orb.spec import Condition, Dependency, Mode, RestartCondition, RestartPolicy, ServiceSpec
+from orb.traffic import RolloutSpec
 from orb.work import Report
 from tests.factories import a_service_spec
 from tests.reconcilers.settling import Toy, failed
@@ -138,3 +139,26 @@ def test_long_work_does_not_get_its_attempts_back(mode: Mode) -> None:
     toy.apply_app(replace(WEB, mode=mode, depends_on=()), *other)
     toy.run(5_000, step_ms=20_000)
     assert (restarts(toy), toy.living()) == (3, [])
+
+
+@pytest.mark.parametrize(
+    ("fails_after_s", "release"),
+    [((700, 700, 700), 2), ((700, 700, 100), 2), ((700, 100, 100), 3), ((700,) * 4, 3)],
+)
+def test_a_release_lets_a_long_job_use_its_attempts(
+    fails_after_s: tuple[int, ...], release: int
+) -> None:
+    def behaviour(task: Task) -> Report | None:
+        if task.replica.service != "web":
+            return None
+        if not (left := fails_after_s[restarts(toy) :]):
+            return Report(task=task.id, state=TaskState.STOPPED, exit_code=0)
+        return failed(task) if toy.now - task.created_at > left[0] * 1_000 else None
+
+    toy, db = Toy(nodes=1, behaviour=behaviour), a_service_spec("db", replicas=1)
+    toy.apply_app(db)
+    toy.run(10)
+    patient = RolloutSpec(deadline_ms=Millis(7_200_000))
+    toy.apply_app(db, replace(WEB, mode=Mode.REPLICATED_JOB, rollout=patient))
+    toy.run(4_000, step_ms=20_000)
+    assert toy.release() == (release, ReleaseStatus.DONE, "")
