@@ -1,5 +1,6 @@
 """`orbctl status`: a summary of the cluster, with its problems and their remedies."""
 
+import re
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
@@ -157,7 +158,9 @@ def _problems(view: StatusView) -> list[str]:
         return ["Nothing can run without a node: start `orb-agent` on a machine."]
     if not view.problems:
         return [click.style("No problems.", fg="green")]
-    title = click.style(f"{count(len(view.problems), 'problem')}:", fg="red", bold=True)
+    left_out = re.fullmatch(r"and (\d+) more problems", view.problems[-1])
+    total = len(view.problems) + (int(left_out[1]) - 1 if left_out else 0)
+    title = click.style(f"{count(total, 'problem')}:", fg="red", bold=True)
     lines = [f"  - {plain(problem)}" for problem in view.problems]
     return [
         title,

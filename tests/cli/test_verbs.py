@@ -63,6 +63,11 @@ def test_status_tells_each_reason_once(orbctl: Orbctl, cluster: FakeCluster) -> 
     assert orbctl("get", "services").stdout.count("exited with 3") == 1
 
 
+def test_status_counts_the_problems_that_are_left_out(orbctl: Orbctl, cluster: FakeCluster) -> None:
+    cluster.status = a_status(problems=("a", "b", "and 70 more problems"))
+    assert "72 problems:" in orbctl("status").stdout.splitlines()
+
+
 def test_status_shows_services_and_problems(orbctl: Orbctl, cluster: FakeCluster) -> None:
     cluster.status = a_status(leader="", problems=("the servers have no leader",))
     cluster.services = [a_service_view()]
