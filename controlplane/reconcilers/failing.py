@@ -108,14 +108,14 @@ def _has_tried_enough(survey: Survey, release: Release, place: Place) -> bool:
     is_tried = release.status is ReleaseStatus.ROLLING  # it may be a retry, long after it was made
     began_at = release.status_since if is_tried else release.at
     is_old_enough = survey.now - began_at >= FAILED_AFTER_MS
-    if tries >= FAILURES_OF_A_RELEASE_MAX and is_old_enough and not _has_just_run_long(place):
+    if tries >= FAILURES_OF_A_RELEASE_MAX and is_old_enough and not has_just_run_long(place):
         return True
     is_work = service.spec.is_job or bool(last.fails_as) or is_awaited(survey.state, service)
     was_interrupted = is_work and last.created_at >= began_at  # that is not among its failures
     return (tries > 0 or was_interrupted) and is_over(place, survey.now)
 
 
-def _has_just_run_long(place: Place) -> bool:
+def has_just_run_long(place: Place) -> bool:
     """Whether too few attempts have failed since a long one. Work keeps the failures before that
     one only for its `max_attempts`."""
     own = [t for t in place.ended if t.revision == place.service.revision and has_failed(place, t)]

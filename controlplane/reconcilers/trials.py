@@ -6,7 +6,11 @@ from typing import Final
 
 from controlplane.reconcilers.deadlines import NEW_LEADER_WAITS_MS, allowed_ms
 from controlplane.reconcilers.dependencies import unmet
-from controlplane.reconcilers.failing import FAILURES_OF_A_RELEASE_MAX, why_failed
+from controlplane.reconcilers.failing import (
+    FAILURES_OF_A_RELEASE_MAX,
+    has_just_run_long,
+    why_failed,
+)
 from controlplane.reconcilers.quitting import ends_unlike_before
 from controlplane.reconcilers.replica_tasks import Place, has_failed, is_over
 from controlplane.reconcilers.steps import size
@@ -113,7 +117,7 @@ def _of_replica(survey: Survey, release: Release, place: Place, met_at: Millis) 
     if last is None or last.revision != service.revision or not has_failed(place, last):
         return ""
     has_failed_often = len(failures) >= FAILURES_OF_A_RELEASE_MAX and last.created_at >= back_at
-    has_tried = has_failed_often or is_over(place, survey.now)
+    has_tried = (has_failed_often and not has_just_run_long(place)) or is_over(place, survey.now)
     first = 0 if len(failures) >= FAILURES_PER_REPLICA_MAX else min(failures, default=survey.now)
     has_lasted = survey.waited_ms(Millis(max(first, back_at))) >= FAILS_FOR_MS
     return why_failed(release, place).why if has_tried and has_lasted else ""

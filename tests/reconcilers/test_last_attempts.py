@@ -8,8 +8,16 @@ from controlplane.clock_jumps import ClockJumps
 from controlplane.state.commands import ReportTasks, RestartServices
 from controlplane.state.tables import Task
 from orb.ids import AppKey, Millis, NodeName
-from orb.lifecycle import ReleaseStatus, TaskState
-from orb.spec import Condition, Dependency, Mode, RestartCondition, RestartPolicy, ServiceSpec
+from orb.lifecycle import Availability, ReleaseStatus, TaskState
+from orb.spec import (
+    Condition,
+    Dependency,
+    Mode,
+    RestartCondition,
+    RestartPolicy,
+    ServiceSpec,
+    UpdateConfig,
+)
 from orb.traffic import RolloutSpec
 from orb.work import Report
 from tests.factories import a_service_spec
@@ -160,5 +168,33 @@ def test_a_release_lets_a_long_job_use_its_attempts(
     toy.run(10)
     patient = RolloutSpec(deadline_ms=Millis(7_200_000))
     toy.apply_app(db, replace(WEB, mode=Mode.REPLICATED_JOB, rollout=patient))
+    toy.run(4_000, step_ms=20_000)
+    assert toy.release() == (release, ReleaseStatus.DONE, "")
+
+
+@pytest.mark.parametrize(("failures", "release"), [(3, 2), (4, 3)])
+def test_a_trial_lets_long_work_use_its_attempts(failures: int, release: int) -> None:
+    tried: set[int] = set()
+
+    def behaviour(task: Task) -> Report | None:
+        if task.replica.service != "web":
+            return None
+        if task.revision == 2:
+            tried.add(task.id)
+            if len(tried) <= failures:
+                return failed(task) if toy.now - task.created_at > 700_000 else None
+        return Report(task=task.id, state=TaskState.STOPPED, exit_code=0)
+
+    toy, watchful = Toy(nodes=1, behaviour=behaviour), UpdateConfig(monitor_ms=Millis(1_800_000))
+    work = replace(WEB, mode=Mode.GLOBAL, depends_on=(), update=watchful)
+    waits = (Dependency(service="web", condition=Condition.COMPLETED),)
+    api = a_service_spec("api", mode=Mode.GLOBAL, depends_on=waits)
+    toy.apply_app(work, api)
+    toy.run(10)
+    toy.set_availability("n1", Availability.DRAINING)
+    toy.run(10)
+    toy.apply_app(replace(work, task=a_service_spec(image="app:v2").task), api)
+    toy.run(10)
+    toy.set_availability("n1", Availability.ACTIVE)
     toy.run(4_000, step_ms=20_000)
     assert toy.release() == (release, ReleaseStatus.DONE, "")
