@@ -17,6 +17,7 @@ from orb.spec import (
     RestartPolicy,
     ServiceSpec,
     UpdateConfig,
+    UpdateOrder,
 )
 from orb.traffic import RolloutSpec
 from orb.work import Report
@@ -172,6 +173,16 @@ def test_a_release_lets_a_long_job_use_its_attempts(
     assert toy.release() == (release, ReleaseStatus.DONE, "")
 
 
+class Ticking(Toy):
+    """Each change takes a millisecond. A failure in the very millisecond of a rollback counts as
+    one during that rollback, and its version gets another attempt."""
+
+    def apply_all(self, commands):
+        changed = super().apply_all(commands)
+        self.now = Millis(self.now + changed)
+        return changed
+
+
 @pytest.mark.parametrize(("failures", "release"), [(3, 2), (4, 3)])
 def test_a_trial_lets_long_work_use_its_attempts(failures: int, release: int) -> None:
     tried: set[int] = set()
@@ -185,7 +196,9 @@ def test_a_trial_lets_long_work_use_its_attempts(failures: int, release: int) ->
                 return failed(task) if toy.now - task.created_at > 700_000 else None
         return Report(task=task.id, state=TaskState.STOPPED, exit_code=0)
 
-    toy, watchful = Toy(nodes=1, behaviour=behaviour), UpdateConfig(monitor_ms=Millis(1_800_000))
+    toy = Ticking(nodes=1, behaviour=behaviour)
+    # Manifests give awaited work this order.
+    watchful = UpdateConfig(order=UpdateOrder.STOP_FIRST, monitor_ms=Millis(1_800_000))
     work = replace(WEB, mode=Mode.GLOBAL, depends_on=(), update=watchful)
     waits = (Dependency(service="web", condition=Condition.COMPLETED),)
     api = a_service_spec("api", mode=Mode.GLOBAL, depends_on=waits)
@@ -198,3 +211,4 @@ def test_a_trial_lets_long_work_use_its_attempts(failures: int, release: int) ->
     toy.set_availability("n1", Availability.ACTIVE)
     toy.run(4_000, step_ms=20_000)
     assert toy.release() == (release, ReleaseStatus.DONE, "")
+    assert len(tried) == 4
