@@ -7,10 +7,12 @@ from controlplane.reconcilers.failing import Failure
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.sweep import PROVE_MS
 from controlplane.reconcilers.updated import watch_ms
+from controlplane.scheduler.amounts import listed
+from controlplane.state import externals
 from controlplane.state.commands import RollBack
 from controlplane.state.diffs import by_name
 from controlplane.state.last_tasks import ended_by_itself
-from controlplane.state.rollouts import after_rollback
+from controlplane.state.rollouts import after_rollback, is_down_with_new_secrets, last_good
 from controlplane.state.tables import Release, Service, State, Task
 from controlplane.state.upgraded_databases import (
     KEEPS_UPGRADES_RULES,
@@ -35,9 +37,29 @@ def rollback_for(survey: Survey, release: Release, service: Service, fault: Fail
     if state.rules < KEEPS_UPGRADES_RULES:
         return rollback
     back = after_rollback(state, release, rollback)
+    if back == release.spec:
+        rollback = replace(rollback, cause=fault.why + _note_on_secrets(state, release, service))
     had, names = by_name(back), upgraded_since(state, release.app, back, release.spec)
     staying = (name for name in names if _stays(survey, release, had[name], rollback.service))
     return replace(rollback, upgraded=tuple(staying))
+
+
+def _note_on_secrets(state: State, release: Release, service: Service) -> str:
+    """The way out if the service fails with new stored secrets and keeps them; else empty. Only a
+    person knows whether their former content has leaked or was revoked."""
+    good, name = last_good(state, release), service.key.service
+    if good is None or release.restores or is_down_with_new_secrets(state, release, name):
+        return ""
+    now = {one.stored_name: one.digest for one in release.spec.secrets if one.external}
+    had = {one.stored_name: one.digest for one in good.spec.secrets if one.external}
+    changed = [one for one in now if had.get(one) not in {None, now[one]}]
+    if not (own := [one for one in changed if name in externals.users(release.spec, one)]):
+        return ""
+    what = f"secrets {listed(own)} have" if own[1:] else f"secret {own[0]} has"
+    return (
+        f"; its {what} changed, which is not rolled back: if that is the cause, store a working "
+        "content with `orbctl secret set`"
+    )
 
 
 def _stays(survey: Survey, release: Release, old: ServiceSpec, failed: str) -> bool:

@@ -174,10 +174,10 @@ def roll_back(state: State, stamp: Stamp, command: RollBack) -> Answer:
         return Applied(number=now.number)
     way = _way_back(state, now, command)
     refused = None if way is None else _objection_to_return(state, way.good, way.spec)
-    is_down = way is None and _is_down_with_new_secrets(state, now, command.service)
+    is_down = way is None and is_down_with_new_secrets(state, now, command.service)
     why = command.cause
     if way is None:
-        why += "" if is_down else note_on_upgraded(state, _last_good(state, now), now)
+        why += "" if is_down else note_on_upgraded(state, last_good(state, now), now)
     elif refused:
         why += f"; no way back to {way.good.number}: {refused}"
     else:
@@ -209,7 +209,7 @@ def after_rollback(state: State, now: Release, command: RollBack) -> AppSpec:
     return now.spec if way is None else way.spec
 
 
-def _is_down_with_new_secrets(state: State, now: Release, name: str) -> bool:
+def is_down_with_new_secrets(state: State, now: Release, name: str) -> bool:
     """Whether a release that was never done fails because of new stored secrets, which a rollback
     keeps, and its failing service has stopped the former tasks."""
     good = last_done(state, now.app, now.number)
@@ -226,7 +226,7 @@ class _WayBack(NamedTuple):
     reason: str
 
 
-def _last_good(state: State, now: Release) -> Release | None:
+def last_good(state: State, now: Release) -> Release | None:
     """The release to which a failure of *now* returns."""
     was_done = now.status is ReleaseStatus.DONE  # if it was done, its version is at fault
     first = counts.introduced_by(state, now) if was_done else now
@@ -235,7 +235,7 @@ def _last_good(state: State, now: Release) -> Release | None:
 
 def _way_back(state: State, now: Release, command: RollBack) -> _WayBack | None:
     """The app after the rollback; None without an earlier good release."""
-    good = _last_good(state, now)
+    good = last_good(state, now)
     if good is None or good.spec == now.spec:
         return None
     spec, who = with_later_counts(state, good, now, command.service), ""

@@ -144,3 +144,28 @@ def test_a_single_crash_after_the_old_tasks_have_gone_keeps_the_new_secret(repli
     set_secret(toy, b"new")
     toy.run(90, 2_000)
     assert (len(crashed), served(toy), toy.release()[1]) == (1, [2] * replicas, ReleaseStatus.DONE)
+
+
+@pytest.mark.parametrize(
+    ("order", "seconds"),
+    [(UpdateOrder.START_FIRST, 12), (UpdateOrder.START_FIRST, 50), (UpdateOrder.STOP_FIRST, 50)],
+)
+def test_late_crashes_name_the_secret_and_the_way_out(order: UpdateOrder, seconds: int) -> None:
+    def crashes_late(task: Task) -> Report | None:
+        is_due = task.revision == 2 and toy.now - task.created_at > seconds * 1_000
+        return failed(task) if is_due else None
+
+    toy = Toy(behaviour=crashes_late)
+    set_secret(toy, b"good")
+    spec = replace(with_secret(order), replicas=3)
+    toy.do(ApplyApp(environment="default", spec=an_app_with_files(spec, external=("pass",))))
+    toy.run(60, 10_000)
+    set_secret(toy, b"bad")
+    toy.run(300, 2_000)
+    assert toy.release()[2].partition("exit code 1")[2] == (
+        "; its secret pass has changed, which is not rolled back: if that is the cause, store a "
+        "working content with `orbctl secret set`"
+    )
+    set_secret(toy, b"good")
+    toy.run(90, 2_000)
+    assert (served(toy), toy.release()) == ([3] * 3, (3, ReleaseStatus.DONE, ""))
