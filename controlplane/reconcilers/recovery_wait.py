@@ -14,7 +14,7 @@ from controlplane.state.tables import Service, State, Task
 from orb.ids import ReplicaKey, ServiceKey
 
 MAY_START_EMPTY: Final = (
-    "that replica starts empty if the node with its data is cordoned or missing"
+    "that replica can start empty if the node with its data is cordoned or missing"
 )
 
 

@@ -12,8 +12,8 @@ from typing import Final
 from controlplane.scheduler.placement_request import PlacementRequest
 from controlplane.state import found_volumes, homes
 from controlplane.state.former_revisions import is_outgoing
-from controlplane.state.identity import RECOVERED
 from controlplane.state.last_tasks import last_placed
+from controlplane.state.newer_copies import SINCE_COPY_MS, recovered_at
 from controlplane.state.tables import Release, State, Task
 from orb.ids import AppKey, Millis, NodeName
 from orb.lifecycle import TaskState
@@ -22,8 +22,6 @@ from orb.volumes import is_nameless
 
 REPORTS_MS: Final = Millis(60_000)
 """How long such a replica waits for missing nodes to report their volumes; then it starts."""
-SINCE_COPY_MS: Final = Millis(24 * 3_600_000)
-"""A task that is lost later than this after the recovery is taken to have run until then."""
 
 
 def await_reports(state: State, waiting: Iterable[PlacementRequest], now: Millis) -> None:
@@ -106,9 +104,7 @@ class MovedData:
 
     @cached_property
     def _recovered_at(self) -> Millis:
-        """The time of the last recovery; 0 if its event was dropped long after."""
-        events = chain(reversed(self._state.events), reversed(self._state.lasting))
-        return next((one.at for one in events if one.kind == RECOVERED), Millis(0))
+        return recovered_at(self._state)
 
     @cached_property
     def _recorded(self) -> set[str]:

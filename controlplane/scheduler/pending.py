@@ -8,6 +8,7 @@ from controlplane.scheduler import affinity
 from controlplane.scheduler.absent_globals import AbsentGlobals
 from controlplane.scheduler.anonymous_data import AnonymousData, preferring
 from controlplane.scheduler.awaited_paths import AwaitedPath, Users, awaited_path
+from controlplane.scheduler.found_copies import FoundCopies
 from controlplane.scheduler.found_data import FoundData
 from controlplane.scheduler.moved_data import MovedData
 from controlplane.scheduler.named_homes import NamedHomes
@@ -56,7 +57,7 @@ def _grouped(state: State, demands: Demands) -> list[PlacementRequest]:
     users = cache(partial(bound_paths.nodes_using, state))
     folders = cache(partial(database_copies.nodes_with_copies, state))
     by_home = cache(partial(replicas_by_home, state))
-    named = NamedHomes(state, Suitability(state.nodes))
+    named, newer = NamedHomes(state, Suitability(state.nodes)), FoundCopies(state)
     for name in sorted(state.unplaced):
         task = state.tasks[name]
         if task.wanted:
@@ -75,6 +76,7 @@ def _grouped(state: State, demands: Demands) -> list[PlacementRequest]:
             claims = (returns, left, is_out, smaller, is_apart and name, stays)
             volume = "" if home else anonymous.volume_of(task)
             own, awaited = _paths(state, task, home, users)
+            home = home or (None if own else newer.take(task))
             taken = (*database_copies.taken(state, task.replica, state.specs[spec], folders),)
             key = (spec, task.priority, home, task.avoid, siblings, claims, volume, own, awaited)
             is_tied = affinity.is_tied(state, task)

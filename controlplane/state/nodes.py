@@ -3,7 +3,15 @@
 from dataclasses import replace
 from typing import Final
 
-from controlplane.state import events, forgotten, found_volumes, indexes, removed_nodes, tasks
+from controlplane.state import (
+    events,
+    forgotten,
+    found_volumes,
+    indexes,
+    newer_copies,
+    removed_nodes,
+    tasks,
+)
 from controlplane.state.commands import (
     Answer,
     Applied,
@@ -59,6 +67,7 @@ def register(state: State, stamp: Stamp, command: RegisterNode) -> Answer:
         return Applied(changed=False)
     indexes.put_node(state, removed_nodes.with_records(state, node))
     found_volumes.note(state, old, facts)
+    newer_copies.announce(state, stamp, old, state.nodes[node.name])
     if back:
         _note_return(state, old, stamp.now)
         _record(state, stamp, "node.ready", node.name, "is back")
@@ -90,6 +99,7 @@ def _join(state: State, stamp: Stamp, command: RegisterNode) -> Answer:
     indexes.put_node(state, removed_nodes.with_records(state, node))
     found_volumes.note(state, None, facts)
     _record(state, stamp, "node.joined", node.name, f"has joined from {facts.address}")
+    newer_copies.announce(state, stamp, None, state.nodes[node.name])
     return Applied(number=1)
 
 

@@ -25,7 +25,7 @@ from tests.reconcilers.test_return_to_own_volume import service
 WEB = a_service_key()
 NOTES = (
     "after the recovery, a further replica waits for n2",
-    "that replica starts empty if the node with its data is cordoned or missing",
+    "that replica can start empty if the node with its data is cordoned or missing",
 )
 
 

@@ -1,0 +1,93 @@
+"""After a restore, nodes have the volumes of replicas that autoscaling has added since the copy."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.scheduler import schedule
+from controlplane.state.choices import ChooseReplicas
+from controlplane.state.commands import RegisterNode
+from controlplane.state.own_commands import NoteRecovery
+from orb.autoscale import Autoscale
+from orb.ids import NodeName
+from orb.lifecycle import Availability
+from orb.spec import Placement, ServiceSpec
+from tests.factories import a_service_key
+from tests.reconcilers.test_sibling_volumes import DB, Cluster
+from tests.reconcilers.test_spare_replicas import sidecar
+
+SCALED = replace(DB, replicas=1, autoscale=Autoscale(most=6, requests=10))
+
+
+def restored(*others: ServiceSpec) -> Cluster:
+    cluster = Cluster(nodes=5)
+    cluster.scale((SCALED, *others), 1)
+    cluster.do(NoteRecovery(identity="one"))
+    return cluster
+
+
+def report_copies(cluster: Cluster, *nodes: str, cordoned: bool = True) -> None:
+    for node in nodes:
+        facts = cluster.state.nodes[NodeName(node)].facts
+        cluster.do(RegisterNode(facts=replace(facts, volumes=("default.shop.data",))))
+        if cordoned:
+            cluster.set_availability(node, Availability.CORDONED)
+
+
+def grow(cluster: Cluster, count: int) -> list[str]:
+    cluster.do(ChooseReplicas(service=a_service_key("db"), old=1, new=count))
+    cluster.run(10, 2_000)
+    return cluster.places(count)
+
+
+@pytest.mark.parametrize("others", [(), (sidecar("side:1"),)])
+@pytest.mark.parametrize(
+    ("first", "later"),
+    [(["n1", "-"], ["n1", "n4"]), (["n1", "-", "-", "n2"], ["n1", "n4", "n5", "n2"])],
+)
+def test_one_replica_waits_for_each_cordoned_copy(others, first, later):
+    cluster = restored(*others)
+    report_copies(cluster, "n4", "n5")
+    assert grow(cluster, len(first)) == first
+    for node in ("n4", "n5"):
+        cluster.set_availability(node, Availability.ACTIVE)
+    cluster.run(10, 2_000)
+    assert cluster.places(len(later)) == later
+
+
+def test_a_copy_on_an_open_node_comes_first():
+    cluster = restored()
+    report_copies(cluster, "n4")
+    report_copies(cluster, "n5", cordoned=False)
+    assert grow(cluster, 2) == ["n1", "n5"]
+
+
+def test_it_says_why_and_a_constraint_ends_the_wait():
+    cluster = restored()
+    report_copies(cluster, "n4")
+    assert grow(cluster, 3) == ["n1", "-", "n2"]
+    assert [*schedule(cluster.state, cluster.now).pending.values()] == [
+        "n4, where its data lies: cordoned. To place it: uncordon n4."
+    ]
+    placement = Placement(constraints=("node.hostname != n4",))
+    cluster.scale((replace(SCALED, task=replace(SCALED.task, placement=placement)),), 3)
+    assert cluster.places() == ["n1", "n3", "n2"]
+
+
+def test_no_replica_waits_that_is_added_days_later():
+    cluster = restored()
+    report_copies(cluster, "n4", "n5")
+    cluster.run(200_000, 100_000_000)
+    assert grow(cluster, 2) == ["n1", "n2"]
+
+
+def test_one_event_names_the_copy_of_a_node_that_comes_too_late():
+    cluster = restored()
+    assert grow(cluster, 2) == ["n1", "n2"]
+    report_copies(cluster, "n4", "n4")
+    told = (
+        "n4 has a copy of volume data that the restored servers do not know: a replica of shop.db "
+        "that was added since the recovery may run without its data. See `Volumes after a restore` "
+        "in docs/troubleshooting.md"
+    )
+    assert [one.message for one in cluster.state.events if one.kind == "node.data"] == [told]
