@@ -36,6 +36,17 @@ def place(room: Room, request: PlacementRequest, count: int) -> list[int]:
     return rows
 
 
+def exchange_home(room: Room, request: PlacementRequest) -> None:
+    """Give it the first of its other homes that takes it now, unless its present one does."""
+    home, others = request.home, request.other_homes
+    if not (home and others) or admitted(room, request, reachable(room, request)).any():
+        return
+    takes = admitted(room, request, room.all)[[*map(room.candidates.row_of.__getitem__, others)]]
+    if takes.any():
+        request.home = others.pop(int(takes.argmax()))
+        others.append(home)
+
+
 def _place_at_once(room: Room, request: PlacementRequest, count: int) -> list[int]:
     rows: list[int] = []
     for mask in by_disk(room, request, admitted(room, request, room.all), room.all):

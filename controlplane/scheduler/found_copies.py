@@ -8,7 +8,7 @@ from controlplane.state.homes import has_local_data
 from controlplane.state.last_tasks import last_placed
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import State, Task
-from orb.ids import NodeName, ServiceKey
+from orb.ids import NodeName, ReplicaKey, ServiceKey, TaskId
 
 
 class FoundCopies:
@@ -17,7 +17,10 @@ class FoundCopies:
     def __init__(self, state: State) -> None:
         self._state = state
         self._recovered_at = cache(partial(newer_copies.recovered_at, state))
-        self._free = cache(partial(_nodes, state))
+        self._suitability = Suitability(state.nodes)
+        self._free = cache(partial(_nodes, state, self._suitability))
+        self.others: dict[TaskId, list[NodeName]] = {}
+        """The copies that are left, for each task that could have one of them as well."""
 
     def take(self, task: Task) -> NodeName | None:
         """The node for a task without a home; None if any will do."""
@@ -29,19 +32,23 @@ class FoundCopies:
             return None
         if task.created_at - self._recovered_at() > newer_copies.SINCE_COPY_MS:
             return None
-        others = (state.services[one.owner] for one in colocation.group(state, key))
+        others = [state.services[one.owner] for one in colocation.group(state, key)]
         if colocation.leaders(state, key) or any(has_local_data(state, one) for one in others):
             return None  # these decide about its node
-        free = self._free(key.owner)
-        if not free:
-            return None
-        ordered, own = found_volumes.in_order(state, key, free), found_volumes.node_of(state, key)
-        node = max(ordered, key=lambda name: (name == own, state.nodes[name].schedulable))
-        free.remove(node)
-        return node
+        free, own = self._free(key.owner), found_volumes.node_of(state, key)
+        placements = [one.spec.task.placement for one in others]
+        for node in [own, *free] if own and own in free else free:
+            if all(self._suitability.suits(one, node) for one in placements):
+                free.remove(node)
+                self.others[task.id] = [] if node == own else free
+                return node
+        return None
 
 
-def _nodes(state: State, key: ServiceKey) -> list[NodeName]:
-    service, suitability = state.services[key], Suitability(state.nodes)
-    nodes = (one.name for one in state.nodes.values() if newer_copies.is_on(state, service, one))
-    return [name for name in nodes if suitability.suits(service.spec.task.placement, name)]
+def _nodes(state: State, suitability: Suitability, key: ServiceKey) -> list[NodeName]:
+    """Open nodes come first, and then those without the mark of any replica: none has number 0."""
+    service = state.services[key]
+    nodes = newer_copies.among(state, service, state.nodes.values())
+    suiting = [name for name in nodes if suitability.suits(service.spec.task.placement, name)]
+    ordered = found_volumes.in_order(state, ReplicaKey(*key, 0), suiting)
+    return sorted(ordered, key=lambda name: not state.nodes[name].schedulable)

@@ -88,6 +88,7 @@ def _grouped(state: State, demands: Demands) -> list[PlacementRequest]:
                     task.priority,
                     demand,
                     home=home or own,
+                    other_homes=newer.others.get(name),
                     avoid=task.avoid,
                     awaited_path=awaited,
                     sibling_folders=taken,

@@ -7,7 +7,7 @@ from typing import Final
 
 from controlplane.scheduler import affinity
 from controlplane.scheduler.candidates import Candidates
-from controlplane.scheduler.choice import choose, place
+from controlplane.scheduler.choice import choose, exchange_home, place
 from controlplane.scheduler.explain import reachable, refusal, why_there
 from controlplane.scheduler.foreign_data import ForeignData
 from controlplane.scheduler.gains import gains, is_moving
@@ -104,6 +104,7 @@ class Pass:
             return self._leave(request, why)
         if why := self.new_volumes.why_other_app_is_first(request):
             return self._leave(request, why)
+        exchange_home(self.room, request)
         if count := self._place_beside_returning(request):
             return count
         if request.replica is not None:

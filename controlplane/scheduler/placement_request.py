@@ -63,6 +63,8 @@ class PlacementRequest:
     tasks: list[TaskId] = field(default_factory=list)
     home: NodeName | None = None
     """The only allowed node."""
+    other_homes: list[NodeName] | None = None
+    """Nodes with unused copies for which it may exchange its home. Its siblings share the list."""
     avoid: tuple[NodeName, ...] = ()
     awaited_path: AwaitedPath | None = None
     """The bound path for which it avoids nodes."""

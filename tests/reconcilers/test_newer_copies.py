@@ -11,8 +11,9 @@ from controlplane.state.own_commands import NoteRecovery
 from orb.autoscale import Autoscale
 from orb.ids import NodeName
 from orb.lifecycle import Availability
+from orb.resources import Resources
 from orb.spec import Placement, ServiceSpec
-from tests.factories import a_service_key
+from tests.factories import a_service_key, some_facts
 from tests.reconcilers.test_sibling_volumes import DB, Cluster
 from tests.reconcilers.test_spare_replicas import sidecar
 
@@ -91,3 +92,47 @@ def test_one_event_names_the_copy_of_a_node_that_comes_too_late():
         "in docs/troubleshooting.md"
     )
     assert [one.message for one in cluster.state.events if one.kind == "node.data"] == [told]
+
+
+def constrained(service: ServiceSpec, constraint: str) -> ServiceSpec:
+    placement = Placement(constraints=(constraint,))
+    return replace(service, task=replace(service.task, placement=placement))
+
+
+@pytest.mark.parametrize(("count", "places"), [(2, ["n1", "n5"]), (3, ["n1", "n5", "-"])])
+@pytest.mark.parametrize("others", [(), (sidecar("side:1"),)])
+def test_it_takes_the_copy_beside_which_it_has_room(others, count, places):
+    cluster = restored(*others)
+    report_copies(cluster, "n3", "n4", "n5", cordoned=False)
+    for node in ("n3", "n4"):
+        facts = cluster.state.nodes[NodeName(node)].facts
+        cluster.do(RegisterNode(facts=replace(facts, capacity=Resources())))
+    assert grow(cluster, count) == places
+
+
+def test_it_takes_no_copy_where_its_sidecar_must_not_run():
+    cluster = restored(constrained(sidecar("side:1"), "node.hostname != n4"))
+    report_copies(cluster, "n4", cordoned=False)
+    assert grow(cluster, 3) == ["n1", "n2", "n3"]
+
+
+def named_nodes(cluster: Cluster) -> list[str]:
+    return [one.node for one in cluster.state.events if one.kind == "node.data"]
+
+
+def test_few_events_name_the_copies_of_a_service_and_each_only_once():
+    cluster, names = restored(), [f"x{number}" for number in range(12)]
+    for name in names:
+        for _ in range(2):
+            cluster.do(RegisterNode(facts=some_facts(name)))
+            report_copies(cluster, name, cordoned=False)
+    assert named_nodes(cluster) == names[:10]
+
+
+def test_days_later_only_a_node_that_has_been_away_since_is_named():
+    cluster = restored()
+    cluster.silent.append("n5")
+    cluster.run(20, 2_000)
+    cluster.run(200_000, 100_000_000)
+    report_copies(cluster, "n4", "n5")
+    assert named_nodes(cluster) == ["n5"]
