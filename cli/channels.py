@@ -15,17 +15,17 @@ import grpc
 from google.protobuf.message import Message
 
 from cli.channel_credentials import channel_credentials
+from cli.channel_options import KEEPALIVE_ANSWER_MS, UPLOAD_ANSWER_MS, channel_options
 from cli.channel_users import Users
 from cli.contexts import Context
 from cli.diagnose import PROBE_S, diagnose, wrong_dates
 from cli.processes import age_s
 from cli.queries import Unreachable
-from cli.rpc_errors import ANSWER_S, kind_of, metadata_of, translated
+from cli.rpc_errors import ANSWER_S, closed, kind_of, metadata_of, too_slow, translated
 from cli.time_limit import TimeLimit, raise_if_cancelled
 from orb import errors
 from orb.clock import Clock, SystemClock
 from orb.errors import NoQuorum, OrbError, Unavailable, Unknown
-from orb.tls import TO_SERVERS
 from orb.v1 import control_pb2 as pb
 
 M = TypeVar("M", bound=Message)
@@ -47,6 +47,11 @@ REDIAL_S: Final = 0.03
 """The same if the next attempt may reach the leader through a load balancer."""
 CONNECTIONS_MAX: Final = 5
 """Connections that a bidirectional stream tries while other requests give them up."""
+LONG_S: Final = 1.0
+"""An attempt that took longer has used up the time that was meant for finding a leader."""
+SLOW_S: Final = 60.0
+"""The timeout of the one repetition after such an attempt: 3 MiB need 0.5 Mbit/s."""
+ASKING_AGAIN: Final = "No answer yet; sending the request again, for up to {:.0f} s …"
 PLAN_S: Final = 300.0
 """The timeout for a plan, in seconds: that of thousands of replicas can take minutes."""
 STILL_PLANNING: Final = f"Waiting up to {PLAN_S / 60:.0f} minutes for the server's plan …"
@@ -59,30 +64,14 @@ NAME_ALL: Final = (
 )
 READS: Final = frozenset({"Authority", "Describe", "FindImages", "Get", "History", "Plan", "Top"})
 """The methods that change nothing."""
+WHO_LEADS: Final = pb.GetRequest(kind="KIND_ENVIRONMENTS", limit=1)
+"""A small question that only the leader answers."""
 SERVICE: Final = "/orb.v1.Control/"
-MESSAGE_BYTES_MAX: Final = 64 * 1024 * 1024
-"""The largest accepted answer: 20,000 replicas are about 6 MiB. A larger one is an error."""
-KEEPALIVE_EVERY_MS: Final = 10_000
-KEEPALIVE_ANSWER_MS: Final = 5_000
-UPLOAD_ANSWER_MS: Final = 30_000
-"""The same for images and input of commands: on a slow link, pings wait behind their data."""
-
-_OPTIONS: Final = (
-    *TO_SERVERS,
-    ("grpc.max_receive_message_length", MESSAGE_BYTES_MAX),
-    ("grpc.max_send_message_length", MESSAGE_BYTES_MAX),
-    ("grpc.keepalive_time_ms", KEEPALIVE_EVERY_MS),
-    ("grpc.http2.max_pings_without_data", 0),
-    ("grpc.initial_reconnect_backoff_ms", 100),
-    ("grpc.max_reconnect_backoff_ms", 1_000),
-    ("grpc.enable_retries", 0),
-    ("grpc.use_local_subchannel_pool", 1),  # or a new channel may get the connection of another
-)
 
 
 class Channels:
     """The connections to the servers of one context, and the last known leader. *warn* gets a
-    message if a change is cancelled before its answer, or if a plan is slow."""
+    message if a change is cancelled before its answer, or if an answer is slow."""
 
     def __init__(
         self,
@@ -114,10 +103,22 @@ class Channels:
         self, method: str, request: Message, answer: type[M], seconds: float = ANSWER_S
     ) -> M:
         """Send a request and return the answer. Raises OrbError: within PATIENCE_S if no server
-        answers, and within *seconds* if a connected one is too slow."""
+        answers. If a connected one needs more than *seconds*, or is lost after a while, the request
+        is repeated once."""
         patience, is_change = self._patience(), bool(getattr(request, "sequence", 0))
         try:
-            return (await self._request(method, request, answer, seconds, patience))[0]
+            try:
+                return (await self._request(method, request, answer, seconds, patience))[0]
+            except (Unknown, Unavailable, Unreachable) as error:
+                had_time = isinstance(error, Unknown) and seconds != ANSWER_S
+                is_safe = is_change or method in READS
+                if had_time or not (is_safe and patience.was_used_up and await self._has_leader()):
+                    raise
+            seconds = max(seconds, SLOW_S)
+            self._warn(ASKING_AGAIN.format(seconds))
+            patience.renew(PATIENCE_S)
+            again = self._request(method, request, answer, seconds, patience, UPLOAD_ANSWER_MS)
+            return (await again)[0]
         except asyncio.CancelledError:
             if is_change:
                 self._warn(UNANSWERED)
@@ -129,7 +130,15 @@ class Channels:
         except Unknown:
             if method not in READS:
                 raise
-            raise _too_slow(seconds) from None
+            raise too_slow(seconds) from None
+
+    async def _has_leader(self) -> bool:
+        """Find the leader, so that no long request goes to a follower or a server that hangs."""
+        try:
+            await self._request("Get", WHO_LEADS, pb.GetReply, ANSWER_S, self._patience())
+        except OrbError:
+            return False
+        return True
 
     async def plan(self, request: pb.PlanRequest) -> pb.PlanReply:
         """Like `call`, with time for the simulation of a large app."""
@@ -152,12 +161,14 @@ class Channels:
     ) -> tuple[M, grpc.aio.Channel]:
         while True:
             address = await self._reachable_server(patience)
-            channel = self._channel(address, answer_ms)
+            channel, sent = self._channel(address, answer_ms), self._clock.monotonic()
             try:
                 ask = channel.unary_unary(SERVICE + method, _serialize, answer.FromString)
                 async with self._users.using(channel):
                     reply: M = await ask(request, timeout=seconds)
             except grpc.aio.AioRpcError as error:
+                if kind_of(error) is None or "orb-leader" in metadata_of(error):
+                    patience.was_used_up |= self._clock.monotonic() - sent > LONG_S
                 await self._retry_or_raise(address, channel, error, patience)
             except asyncio.CancelledError:
                 await self._after_closing(patience)
@@ -199,17 +210,16 @@ class Channels:
         # leads to the leader, and that the server has not closed it while it was idle.
         for _ in range(CONNECTIONS_MAX):
             seconds = UPLOAD_ANSWER_MS / 1000 if self._conversations else ANSWER_S
-            question = pb.GetRequest(kind="KIND_ENVIRONMENTS", limit=1)
             try:
                 _, channel = await self._request(
-                    "Get", question, pb.GetReply, seconds, self._patience(), UPLOAD_ANSWER_MS
+                    "Get", WHO_LEADS, pb.GetReply, seconds, self._patience(), UPLOAD_ANSWER_MS
                 )
             except Unknown:
-                raise _too_slow(seconds) from None
+                raise too_slow(seconds) from None
             if channel in self._open.values():  # or another request has given it up meanwhile
                 break
         else:
-            raise _closed()
+            raise closed()
         begin = channel.stream_stream(SERVICE + method, _serialize, answer.FromString)
         stream: grpc.aio.StreamStreamCall[Message, M] = begin(None)
         self._conversations[stream] = channel
@@ -273,7 +283,7 @@ class Channels:
         raise_if_cancelled()
         patience.has_lost_answer = True
         if begun or patience.is_over:
-            raise _closed()
+            raise closed()
         await self._clock.sleep(PAUSE_S)
 
     async def _why_unreached(self, leader: str) -> Unavailable:
@@ -358,19 +368,9 @@ class Channels:
     def _channel(self, address: str, answer_ms: int = KEEPALIVE_ANSWER_MS) -> grpc.aio.Channel:
         key = address if answer_ms == KEEPALIVE_ANSWER_MS else f"{address} for uploads"
         if key not in self._open:
-            limits = ("grpc.keepalive_timeout_ms", "grpc.http2.ping_timeout_ms")
-            options = (*_OPTIONS, *((limit, answer_ms) for limit in limits))
+            options = channel_options(answer_ms)
             self._open[key] = grpc.aio.secure_channel(address, self._credentials, options=options)
         return self._open[key]
-
-
-def _closed() -> Unavailable:
-    return Unavailable("the connection to the server was closed", remedy="try again")
-
-
-def _too_slow(seconds: float) -> Unavailable:
-    message = f"the server did not answer within {seconds:.0f} s"
-    return Unavailable(message, remedy="try again in a moment")
 
 
 def _serialize(message: Message) -> bytes:

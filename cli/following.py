@@ -28,6 +28,8 @@ if TYPE_CHECKING:
 
 LOOK_AGAIN_S: Final = 1.0
 """How often the state is updated even without changes, in seconds: some states depend on time."""
+LAST_LOOK_S: Final = 10.0
+"""How long the state may take that is shown after a timeout, in seconds."""
 LOOKS_WAITING_MAX: Final = 16
 """Queued answers of watches; at the limit the watches wait."""
 _KINDS: Final = ("releases", "services", "replicas", "rollouts")
@@ -75,7 +77,10 @@ async def follow_until_timeout(
     try:
         return await finish(follow(client, known, screen), seconds, what, verb)
     except StillGoing:
-        for line in block(await refreshed(client, known), bars=screen.live):
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(LAST_LOOK_S):
+                known = await refreshed(client, known)
+        for line in block(known, bars=screen.live):
             screen.say(line)
         raise
 

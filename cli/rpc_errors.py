@@ -32,6 +32,17 @@ def translated(error: grpc.aio.AioRpcError) -> OrbError:
     return _by_code(error.code(), details)
 
 
+def closed() -> Unavailable:
+    """The error for a connection that another request has closed."""
+    return Unavailable("the connection to the server was closed", remedy="try again")
+
+
+def too_slow(seconds: float) -> Unavailable:
+    """The error for a question that has timed out."""
+    message = f"the server did not answer within {seconds:.0f} s"
+    return Unavailable(message, remedy="try again in a moment")
+
+
 def kind_of(error: grpc.aio.AioRpcError) -> type[OrbError] | None:
     """The class that the server named; None if gRPC itself raised the error."""
     told = metadata_of(error)
@@ -44,7 +55,7 @@ def _by_code(code: grpc.StatusCode, details: str) -> OrbError:
     """Convert an error that gRPC itself raised."""
     if code is grpc.StatusCode.DEADLINE_EXCEEDED:
         return Unknown(
-            f"no answer within {ANSWER_S:.0f} s: the change may or may not have been made",
+            "no answer in time: the change may or may not have been made",
             remedy="check with `orbctl status`; it is safe to run the same command again",
         )
     if code in {grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.CANCELLED}:  # by a server that stops

@@ -22,6 +22,13 @@ class TimeLimit:
         self.has_redialled = False
         """Whether a working connection was closed. The next one gets its full time to connect, or a
         server that has answered would be called unreachable."""
+        self.was_used_up = False
+        """Whether a long attempt broke off, timed out, or ended at a follower."""
+
+    def renew(self, seconds: float) -> None:
+        """Start anew. An answer that was lost stays so."""
+        self._end = self._clock.monotonic() + seconds
+        self.answers.clear()
 
     @property
     def no_majority(self) -> OrbError | None:
