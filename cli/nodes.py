@@ -10,6 +10,7 @@ from cli.down_nodes import warn_of_down_nodes
 from cli.fetching import fetch_for_drain
 from cli.formatting import count, duration, listed, now, plain, until
 from cli.queries import Failed, LabelChange, Query
+from cli.restores import fail_drain
 from cli.safe_output import outlast_readers
 from cli.scope import Duration, Scope, confirm, finish, timeout_option, with_scope, yes_option
 from cli.screen import Screen, bar, note
@@ -191,10 +192,8 @@ async def _fetch_first(
         raise
     for view in await client.nodes() if is_cordoned else ():
         if view.name in nodes and view.availability == "active":
-            raise Failed(
-                f"another command has uncordoned {view.name}, so the drain has not begun",
-                remedy="`orbctl events` shows who did it",
-            )
+            said = f"another command has uncordoned {view.name}, so the drain has not begun"
+            await fail_drain(client, view.name, said)
     return waited
 
 
@@ -306,7 +305,7 @@ async def _until_empty(client: "Client", nodes: tuple[str, ...]) -> None:
     begun: set[str] = set()
     async for views in client.watch(Query(kind="nodes")):
         draining = [view for view in views if isinstance(view, NodeView) and view.name in nodes]
-        _check_not_ended(draining, begun)
+        await _check_not_ended(client, draining, begun)
         for view in draining:
             most[view.name] = max(most.get(view.name, 0), view.tasks)
         # The count of a drain that has failed would include the replicas that are down.
@@ -346,16 +345,14 @@ def _say_done(nodes: tuple[str, ...], views: list[NodeView]) -> None:
     warn_of_down_nodes(views)
 
 
-def _check_not_ended(views: list[NodeView], begun: set[str]) -> None:
+async def _check_not_ended(client: "Client", views: list[NodeView], begun: set[str]) -> None:
     """Raises Failed if a node with tasks no longer drains. Adds those that drain to *begun*."""
     for view in views:
         if view.availability == "draining":
             begun.add(view.name)
         elif view.name in begun and view.tasks:
-            raise Failed(
-                f"another command has ended the drain of {view.name}: tasks still run there",
-                remedy="`orbctl events` shows who did it",
-            )
+            said = f"another command has ended the drain of {view.name}: tasks still run there"
+            await fail_drain(client, view.name, said)
 
 
 def _line(view: NodeView, most: int, *, bars: bool) -> str:

@@ -51,6 +51,7 @@ def a_client(*states: str, error: Exception | None = None, seconds: float = 0) -
     views = [[a_node_view("n1", runtime="docker", availability=one)] for one in states]
     client = Mock(nodes=AsyncMock(side_effect=views), set_availability=AsyncMock())
     client.channels.stream = stream
+    client.get = AsyncMock(return_value=())
     return client
 
 
