@@ -95,7 +95,9 @@ def undo(
         plan = partial(_plan, environment, names, number, expected, with_secrets=with_secrets)
         show(scope.run(plan), output)
         return
-    target = scope.run(lambda client: _target(client, environment, names, number))
+    target = scope.run(
+        lambda client: _target(client, environment, names, number, secrets=with_secrets)
+    )
     if expected is not None and target.current:
         check_expected(target.current, expected)
     elif number is None:
@@ -144,11 +146,11 @@ async def _plan(
 
 
 async def _target(
-    client: "Client", environment: str, names: tuple[str, ...], number: int | None
+    client: "Client", environment: str, names: tuple[str, ...], number: int | None, *, secrets: bool
 ) -> Target:
     """Resolve the arguments. Raises NotFound, InvalidInput."""
     app, services = await _find_app_and_services(client, environment, names)
-    return await target_of(client, environment, app, services, number)
+    return await target_of(client, environment, app, services, number, with_secrets=secrets)
 
 
 async def _fetch(

@@ -45,7 +45,13 @@ class Target(NamedTuple):
 
 
 async def target_of(
-    client: "Client", environment: str, app: str, services: tuple[str, ...], number: int | None
+    client: "Client",
+    environment: str,
+    app: str,
+    services: tuple[str, ...],
+    number: int | None,
+    *,
+    with_secrets: bool = False,
 ) -> Target:
     """Find out what has just happened to the app. Raises OrbError."""
     found = await client.get(Query(kind="releases", environment=environment, app=app, limit=1))
@@ -55,21 +61,26 @@ async def target_of(
     if number is not None:
         return Target(app, services, current)
     if current.automatic and not services:
-        await _check_possible(client, current)
+        await _check_possible(client, current, with_secrets=with_secrets)
     if secret := await _skipped_secret(client, current, services):
         return Target(app, services, current, secret=secret)
     undone = 0 if services else await _undone_release(client, environment, current)
-    return Target(app, services, current, undone, await _has_just_returned(client, current))
+    has_returned = await _has_just_returned(client, current)
+    if (undone or has_returned) and not (services or current.automatic):
+        await _check_possible(client, current, with_secrets=with_secrets)
+    return Target(app, services, current, undone, has_returned)
 
 
-async def _check_possible(client: "Client", current: "ReleaseView") -> None:
+async def _check_possible(client: "Client", current: "ReleaseView", *, with_secrets: bool) -> None:
     """Raise the error of an impossible undo before the confirmation prompt. It does not wait for
     a slow answer: the undo itself makes the same checks."""
     import asyncio
 
     with suppress(TimeoutError):
         async with asyncio.timeout(COMPARE_WITHIN_S):
-            await client.plan_undo(current.environment, current.app, None, checks_only=True)
+            await client.plan_undo(
+                current.environment, current.app, None, with_secrets=with_secrets, checks_only=True
+            )
 
 
 async def _skipped_secret(

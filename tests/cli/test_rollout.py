@@ -350,6 +350,16 @@ def test_a_script_that_undoes_again_gets_a_warning(orbctl, cluster, fields, flag
     assert said in result.stderr
 
 
+@pytest.mark.parametrize("flags", [(), ("--with-secrets",)])
+def test_an_impossible_undo_promises_nothing(orbctl, cluster, flags) -> None:
+    cluster.services, cluster.releases = [a_service_view()], [a_release_view(3, time=now())]
+    cluster.plans_of_undo = {2: replace(cluster.plan, changed=True)}
+    cluster.refusals.append(Refusal(error="Conflict", details="none", method="Plan", after=2))
+    result = orbctl("undo", "shop", "-d", *flags)
+    assert (result.exit_code, result.stderr, undone(cluster)) == (1, "error: none\n", [])
+    assert cluster.asked("Plan")[-1].undo.with_secrets == bool(flags)
+
+
 def test_an_undo_right_after_an_automatic_rollback_asks(
     orbctl: Orbctl, cluster: FakeCluster
 ) -> None:
