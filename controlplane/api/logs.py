@@ -31,6 +31,10 @@ END: Final = "end"
 _AT_THE_LIMIT: Final = (
     f"only {SOURCES_MAX} tasks are read at once; the others follow when some have ended"
 )
+_LEFT_OUT: Final = (
+    f"only {SOURCES_MAX} tasks were read; earlier tasks left out, from this replica on: {{}}. "
+    "Name one replica to read them"
+)
 
 
 class _Refused(Conflict):
@@ -78,6 +82,8 @@ class LogReader:
         self._said = 0
         self._waiting: list[Task] = []
         """New tasks that are not read yet because of the limit."""
+        self._left_out: list[Task] = []
+        """The same for earlier tasks."""
 
     async def write_to(self, write: Callable[[LogLine], Awaitable[None]]) -> None:
         """Write all lines. Raises NotFound, InvalidInput; Unavailable if nothing can be read."""
@@ -110,6 +116,8 @@ class LogReader:
             BaseExceptionGroup
         ) as errors:  # Python 3.11.2 puts what `except*` raises into a group
             raise first_error(errors.subgroup(OrbError) or errors) from None
+        if self._left_out:
+            await write(self._word(self._left_out[0], _LEFT_OUT.format(len(self._left_out))))
         self._raise_if_incomplete()
 
     def _new_origin(self, state: State) -> pb.LogOrigin:
@@ -133,7 +141,8 @@ class LogReader:
         found = [task for task in newest if task.id not in self._readers]
         room = SOURCES_MAX - sum(not reader.ended for reader in self._readers.values())
         found, self._waiting = found[:room], found[room:]
-        before = self._earlier(state, keys, newest)[: room - len(found)]
+        before, room = self._earlier(state, keys, newest), room - len(found)
+        before, self._left_out = before[:room], before[room:]
         return dict.fromkeys(before, True) | dict.fromkeys(found, False)
 
     def _tasks_of(self, state: State, replica: ReplicaKey) -> list[Task]:

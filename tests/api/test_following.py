@@ -215,6 +215,20 @@ def test_earlier_tasks_of_a_replica_come_first_and_their_end_is_said() -> None:
     assert read(Written(*CRASHED[:2], newest), task="1") == (["1", "1"], "")
 
 
+def test_earlier_tasks_beyond_the_limit_are_counted() -> None:
+    tasks = (
+        ended(3 * number + run, f"web/{number}") for number in range(1, 71) for run in range(3)
+    )
+    lines, error = read(Written(*tasks))
+    assert (lines[-1], error) == (
+        (
+            "only 200 tasks were read; earlier tasks left out, from this replica on: 10. "
+            "Name one replica to read them"
+        ),
+        "",
+    )
+
+
 def test_the_last_task_is_read_after_its_end() -> None:
     assert read(Written(ended(1), ended(2))) == (["1", "1", END, "2", "2"], "")
     assert read(Written(ended(1), ended(2)), previous=True) == (["2", "2"], "")
