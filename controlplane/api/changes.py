@@ -195,8 +195,10 @@ class Changes:
         """Restore an app to a kept release."""
         command = undo_command(request)
         state = (await self._reading.look(stale=False)).state
-        await check_former_images(state, self._images, command)
-        await checks.check_undo(state, command)
+        last = state.clients.get(request.client)
+        if last is None or last.sequence != request.sequence:  # a retry gets its first answer
+            await check_former_images(state, self._images, command)
+            await checks.check_undo(state, command)
         return await self._released(state, command.app, command, request, author, trace)
 
     async def restart(self, request: pb.RestartRequest, author: str, trace: str) -> pb.ApplyReply:
