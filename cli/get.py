@@ -133,7 +133,7 @@ def _release_or_time(text: str) -> str:
     "--limit",
     type=click.IntRange(0, 5_000),
     default=0,
-    help="At most this many; of releases and events the newest.",
+    help="At most this many; of releases and events the newest, by default 20 per app and 200.",
 )
 @click.option(
     "--at",
