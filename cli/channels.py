@@ -107,18 +107,7 @@ class Channels:
         is repeated once."""
         patience, is_change = self._patience(), bool(getattr(request, "sequence", 0))
         try:
-            try:
-                return (await self._request(method, request, answer, seconds, patience))[0]
-            except (Unknown, Unavailable, Unreachable) as error:
-                had_time = isinstance(error, Unknown) and seconds != ANSWER_S
-                is_safe = is_change or method in READS
-                if had_time or not (is_safe and patience.was_used_up and await self._has_leader()):
-                    raise
-            seconds = max(seconds, SLOW_S)
-            self._warn(ASKING_AGAIN.format(seconds))
-            patience.renew(PATIENCE_S)
-            again = self._request(method, request, answer, seconds, patience, UPLOAD_ANSWER_MS)
-            return (await again)[0]
+            return await self._at_most_twice(method, request, answer, seconds, patience)
         except asyncio.CancelledError:
             if is_change:
                 self._warn(UNANSWERED)
@@ -130,7 +119,23 @@ class Channels:
         except Unknown:
             if method not in READS:
                 raise
-            raise too_slow(seconds) from None
+            raise too_slow(max(seconds, SLOW_S) if patience.is_renewed else seconds) from None
+
+    async def _at_most_twice(
+        self, method: str, request: Message, answer: type[M], seconds: float, patience: TimeLimit
+    ) -> M:
+        try:
+            return (await self._request(method, request, answer, seconds, patience))[0]
+        except (Unknown, Unavailable, Unreachable) as error:
+            had_time = isinstance(error, Unknown) and seconds != ANSWER_S
+            is_safe = method in READS or bool(getattr(request, "sequence", 0))
+            if had_time or not (is_safe and patience.was_used_up and await self._has_leader()):
+                raise
+        seconds = max(seconds, SLOW_S)
+        self._warn(ASKING_AGAIN.format(seconds))
+        patience.renew(PATIENCE_S)
+        again = self._request(method, request, answer, seconds, patience, UPLOAD_ANSWER_MS)
+        return (await again)[0]
 
     async def _has_leader(self) -> bool:
         """Find the leader, so that no long request goes to a follower or a server that hangs."""

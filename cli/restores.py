@@ -1,11 +1,12 @@
 """Tells a change that a restore of the servers has lost from one that somebody has reverted."""
 
-from collections.abc import Callable
 from typing import TYPE_CHECKING, cast
 
 from cli.queries import KEPT_MAX, Failed, Query
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from cli.client import Client
     from orb.cluster import EventView
 

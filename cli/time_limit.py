@@ -24,11 +24,13 @@ class TimeLimit:
         server that has answered would be called unreachable."""
         self.was_used_up = False
         """Whether a long attempt broke off, timed out, or ended at a follower."""
+        self.is_renewed = False
 
     def renew(self, seconds: float) -> None:
         """Start anew. An answer that was lost stays so."""
         self._end = self._clock.monotonic() + seconds
         self.answers.clear()
+        self.is_renewed = True
 
     @property
     def no_majority(self) -> OrbError | None:

@@ -20,6 +20,15 @@ def failure(code):
     return grpc.aio.AioRpcError(code, grpc.aio.Metadata(), grpc.aio.Metadata(), "gone")
 
 
+def linked(context, clock, ask):
+    class Linked(Channels):
+        def _channel(self, *_):
+            state = Mock(return_value=grpc.ChannelConnectivity.READY)
+            return Mock(get_state=state, unary_unary=lambda *_: ask, close=AsyncMock())
+
+    return Linked(context, clock)
+
+
 def attempts(certificates, method, request, *, takes, seconds=5, away=(0, 0)):
     """The timeout of each attempt that a server has worked on, and the error."""
     limits = []
@@ -41,14 +50,9 @@ def attempts(certificates, method, request, *, takes, seconds=5, away=(0, 0)):
                 if takes > limits[-1]:
                     raise failure(grpc.StatusCode.DEADLINE_EXCEEDED)
 
-        class Linked(Channels):
-            def _channel(self, *_):
-                state = Mock(return_value=grpc.ChannelConnectivity.READY)
-                return Mock(get_state=state, unary_unary=lambda *_: ask, close=AsyncMock())
-
         context = Context(name="c", servers=("s1",), certificates=certificates["user"].ca.parent)
         try:
-            await Linked(context, clock).call(method, request, pb.GetReply, seconds)
+            await linked(context, clock, ask).call(method, request, pb.GetReply, seconds)
         except OrbError as error:
             return error.message
         return ""
