@@ -2,6 +2,7 @@
 them."""
 
 import asyncio
+import os
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
@@ -44,6 +45,11 @@ class Cgroups:
                 self._warned = True
                 log.warning("limits of CPU and memory are not enforced here", why=error)
             return ()
+
+    def paths(self, task: str) -> Sequence[str]:
+        """The existing groups of a task."""
+        groups = (str(above / task) for above in self._owned())
+        return list(filter(os.path.isdir, groups))
 
     @staticmethod
     async def remove(groups: Sequence[str]) -> None:

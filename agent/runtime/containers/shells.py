@@ -58,6 +58,14 @@ def can_kill_family(pid: int) -> bool:
     try:
         if _is_beside_postgres(pid):
             return not _is_shell(pid) and not _children(pid)
+    except OSError:
+        return False
+    return has_no_job(pid)
+
+
+def has_no_job(pid: int) -> bool:
+    """Whether no descendant of a process is detached."""
+    try:
         family = _children(pid)
         for member in family:
             family.extend(_children(member))

@@ -2,8 +2,8 @@
 
 import asyncio
 import contextlib
+import errno
 import os
-import shutil
 import signal
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
@@ -12,9 +12,10 @@ from typing import IO, Final, TypeVar
 
 import msgspec
 
-from agent.runtime.base import OutputLine, Running
+from agent.runtime.base import OutputLine, Running, RuntimeFailure
 from agent.runtime.log_rotation import open_after
 from agent.runtime.processes.plan import MARK, MOUNT_PREFIX, Plan
+from agent.runtime.processes.removal import remove_folder
 from agent.runtime.processes.supervisor import boot, start_time
 from orb.errors import Conflict
 from orb.ids import Millis, TaskId
@@ -152,8 +153,8 @@ class Folder:
         return count
 
     def remove(self) -> None:
-        """Remove the folder with everything in it."""
-        shutil.rmtree(self.path, ignore_errors=True)
+        """Remove the folder with everything in it, except what is mounted there."""
+        remove_folder(self.path)
 
     def _marked(self) -> Iterator[int]:
         grouped = self.grouped()
@@ -287,10 +288,15 @@ def _environment(pid: str) -> bytes:
 
 
 def _read(path: Path, kind: type[T]) -> T | None:
-    """Read a file that may not exist yet, or be incomplete because the supervisor died."""
+    """Read a file that may not exist yet, or be incomplete because the supervisor died.
+
+    Raises RuntimeFailure(temporary=True) if the agent can open no file at all.
+    """
     try:
         return msgspec.json.decode(path.read_bytes(), type=kind)
-    except (OSError, msgspec.DecodeError):
+    except (OSError, msgspec.DecodeError) as error:
+        if isinstance(error, OSError) and error.errno in {errno.EMFILE, errno.ENFILE, errno.ENOMEM}:
+            raise RuntimeFailure(f"cannot read {path}: {error.strerror}", temporary=True) from error
         return None
 
 

@@ -111,10 +111,10 @@ class ProcessRuntime:
             await self._try_mounts(assignment)
         if not folder.has_record and folder.plan() is None:
             assignment = with_placeholders(assignment, self._node)
-            cgroups = self._cgroups.make(str(assignment.task), assignment.spec)
             given = (port.host for each in self._plans.values() for port in each.ports)
             try:
                 folder.path.mkdir(parents=True, exist_ok=True)
+                cgroups = self._cgroups.make(str(assignment.task), assignment.spec)
                 plan = process_plan.plan(assignment, self._place, cgroups, given)
                 folder.write_plan(plan)
             except OSError as error:
@@ -159,8 +159,7 @@ class ProcessRuntime:
         plan = folder.plan()
         await self.stop(task, "SIGKILL", Millis(0))
         folder.kill_leftovers()
-        if plan is not None:
-            await self._cgroups.remove(plan.cgroups)
+        await self._cgroups.remove(plan.cgroups if plan else self._cgroups.paths(str(task)))
         await asyncio.to_thread(folder.remove)
         self._ended.pop(task, None)
         self._entered.discard(task)

@@ -11,6 +11,7 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Final
 
 from agent.runtime.base import RuntimeFailure
+from agent.runtime.containers import cut_input, shells
 from orb.concurrency import run_all, run_until_first_ends
 
 CHUNK_BYTES: Final = 32 * 1024
@@ -20,8 +21,21 @@ DRAIN_SECONDS: Final = 0.5
 """How long the answer of a command is still read after its end."""
 END_SECONDS: Final = 1.0
 """The grace period for a command that is no longer wanted; then it is killed."""
+GUARD_SECONDS: Final = 0.25
+"""How often a command that awaits more input is checked for detached jobs."""
 
 _Chunk = tuple[str, bytes] | None
+
+
+class _Pipes(asyncio.subprocess.SubprocessStreamProtocol):
+    """Drops the output that is no longer wanted."""
+
+    is_wanted = True
+
+    def pipe_data_received(self, fd: int, data: bytes | str) -> None:
+        """Keep output for its reader."""
+        if self.is_wanted:
+            super().pipe_data_received(fd, data)
 
 
 async def run_piped(
@@ -31,7 +45,7 @@ async def run_piped(
     loop = asyncio.get_running_loop()
     try:  # `create_subprocess_exec` would hide the transport, which alone can close the pipes
         transport, protocol = await loop.subprocess_exec(
-            lambda: asyncio.subprocess.SubprocessStreamProtocol(2 * CHUNK_BYTES, loop),
+            lambda: _Pipes(2 * CHUNK_BYTES, loop),
             *command,
             stdin=asyncio.subprocess.PIPE if stdin else asyncio.subprocess.DEVNULL,
             stdout=asyncio.subprocess.PIPE,
@@ -40,8 +54,10 @@ async def run_piped(
             env=environment,
         )
     except OSError as error:
-        raise RuntimeFailure(f"cannot run {command[0]}: {error.strerror}") from error
-    return PipedCommand(asyncio.subprocess.Process(transport, protocol, loop), transport)
+        # These are the agent's own programs, so this says nothing about the health of a task.
+        why = f"cannot run {command[0]}: {error.strerror}"
+        raise RuntimeFailure(why, temporary=True) from error
+    return PipedCommand(asyncio.subprocess.Process(transport, protocol, loop), transport, protocol)
 
 
 async def run_in_terminal(
@@ -61,6 +77,9 @@ async def run_in_terminal(
     except OSError as error:
         os.close(master)
         raise RuntimeFailure(f"cannot run {command[0]}: {error.strerror}") from error
+    except BaseException:
+        os.close(master)
+        raise
     finally:
         os.close(slave)
     os.set_blocking(master, False)
@@ -71,22 +90,55 @@ class PipedCommand:
     """A command with three pipes."""
 
     def __init__(
-        self, process: asyncio.subprocess.Process, transport: asyncio.SubprocessTransport
+        self,
+        process: asyncio.subprocess.Process,
+        transport: asyncio.SubprocessTransport,
+        pipes: _Pipes,
     ) -> None:
         self._process = process
         self._transport = transport
+        self._pipes = pipes
+        self._switch: cut_input.DeadMansSwitch | None = None
+        """Exists while the command has got only a part of its input."""
 
     async def write(self, data: bytes) -> None:
         """Send input; empty bytes close the input."""
         pipe = self._process.stdin
-        if pipe is None:
+        if pipe is None or pipe.is_closing():
             return
         with contextlib.suppress(ConnectionError):  # the command has closed its input, or ended
             if data:
+                self._guard_input(pipe)
                 pipe.write(data)
                 await pipe.drain()
             else:
+                pipe.transport.set_write_buffer_limits(0)
+                await pipe.drain()
+                self._end_guard()
                 pipe.close()
+
+    def _guard_input(self, pipe: asyncio.StreamWriter) -> None:
+        """Have the command die with the agent, whose end would look like that of the input."""
+        if self._switch is None:
+            with contextlib.suppress(OSError):
+                self._switch = cut_input.DeadMansSwitch(pipe.get_extra_info("pipe").fileno())
+            self._aim()
+
+    def _aim(self) -> None:
+        if self._switch is not None:
+            pid = self._process.pid
+            with contextlib.suppress(OSError):
+                must_end = self._may_kill_all() and not shells.has_job_in_group(pid)
+                self._switch.aim(pid if must_end else 0)
+            asyncio.get_running_loop().call_later(GUARD_SECONDS, self._aim)
+
+    def _may_kill_all(self) -> bool:
+        return self._process.returncode is None and shells.has_no_job(self._process.pid)
+
+    def _end_guard(self) -> None:
+        if self._switch is not None:
+            self._switch.close()
+            self._switch = None
 
     async def resize(self, rows: int, columns: int) -> None:
         """Do nothing: there is no terminal."""
@@ -127,7 +179,16 @@ class PipedCommand:
         return None if code is None else exit_code(code), bytes(said)
 
     async def close(self) -> None:
-        """End the command if it still runs."""
+        """End the command if it still runs. Its pipes close once no child holds them: a detached
+        job must neither wait for a reader nor get SIGPIPE."""
+        if self._switch is not None and self._may_kill_all():
+            shells.kill_family(self._process.pid)
+        self._end_guard()
+        self._pipes.is_wanted = False
+        for number in (1, 2):
+            pipe = self._transport.get_pipe_transport(number)
+            if isinstance(pipe, asyncio.ReadTransport):
+                pipe.resume_reading()
         await end(self._process)
 
     async def discard(self) -> None:
@@ -152,7 +213,6 @@ class TerminalCommand:
     def __init__(self, process: asyncio.subprocess.Process, master: int) -> None:
         self._process = process
         self._master = master
-        self._ready = asyncio.Event()
 
     async def write(self, data: bytes) -> None:
         """Send input; empty bytes send the end-of-file character."""
@@ -173,19 +233,22 @@ class TerminalCommand:
 
     async def output(self) -> AsyncIterator[tuple[str, bytes]]:
         """The output, until the command has closed the terminal."""
-        loop = asyncio.get_running_loop()
-        loop.add_reader(self._master, self._ready.set)
+        while True:
+            await self._until_readable()
+            try:
+                data = os.read(self._master, CHUNK_BYTES)
+            except BlockingIOError:
+                continue
+            except OSError:
+                return  # Linux reports a closed terminal with this error
+            yield "stdout", data
+
+    async def _until_readable(self) -> None:
+        """Watch the terminal only meanwhile: unread output would keep the event loop busy."""
+        loop, ready = asyncio.get_running_loop(), asyncio.Event()
+        loop.add_reader(self._master, ready.set)
         try:
-            while True:
-                await self._ready.wait()
-                try:
-                    data = os.read(self._master, CHUNK_BYTES)
-                except BlockingIOError:
-                    self._ready.clear()
-                    continue
-                except OSError:
-                    return  # Linux reports a closed terminal with this error
-                yield "stdout", data
+            await ready.wait()
         finally:
             loop.remove_reader(self._master)
 

@@ -1,0 +1,164 @@
+"""What processes and their commands leave behind, and what must stay."""
+
+import asyncio
+import os
+import resource
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from agent.runtime.base import RuntimeFailure
+from agent.runtime.cgroups import Cgroups
+from agent.runtime.processes.runtime import ProcessRuntime
+from agent.runtime.processes.terminal import run_in_terminal, run_piped
+from orb.ids import Millis
+from orb.spec import Mount, MountKind, Port
+from tests.agent.test_process_runtime import (
+    OWNER,
+    ROOT,
+    TASK,
+    shell,
+    until,
+    until_gone,
+    with_runtime,
+)
+
+pytestmark = pytest.mark.slow
+
+REMOVE = """
+import os, pathlib, sys
+from agent.runtime.processes.folder import Folder
+Folder(pathlib.Path(sys.argv[1])).remove()
+"""
+RESTORE = "read line; echo $$; cat >/dev/null; touch $0/committed"
+DYING_AGENT = """
+import asyncio, os, signal, sys
+from agent.runtime.processes.terminal import run_piped
+async def main():
+    command = await run_piped(sys.argv[2:], stdin=True)
+    await command.write(b"row\\n")
+    os.write(1, (await anext(command.output()))[1])
+    if sys.argv[1] == "whole":
+        await command.write(b"")
+    os.kill(os.getpid(), signal.SIGKILL)
+asyncio.run(main())
+"""
+
+
+def below(folder: Path) -> list[str]:
+    return sorted(str(path.relative_to(folder)) for path in folder.rglob("*"))
+
+
+def descriptors() -> int:
+    return len(list(Path("/proc/self/fd").iterdir()))
+
+
+def remove_after(script: str, folder: Path, *before: str) -> None:
+    line = f'(cd "$0" && {script}) && exec "$@"'
+    removal = (sys.executable, "-c", REMOVE, str(folder / "1"))
+    subprocess.run([*before, "sh", "-c", line, str(folder), *removal], check=True)
+
+
+@pytest.mark.skipif(not ROOT, reason="only root mounts")
+def test_what_a_task_has_mounted_in_its_folder_keeps_its_data(tmp_path: Path) -> None:
+    script = "mkdir -p v '1/work/a b' && touch v/rows 1/state.json && mount --bind v '1/work/a b'"
+    remove_after(script, tmp_path, "unshare", "--mount")
+
+    assert below(tmp_path) == ["1", "1/work", "1/work/a b", "v", "v/rows"]
+
+
+def test_read_only_folders_are_removed_without_the_rights_of_root(tmp_path: Path) -> None:
+    script = "mkdir -p v 1/work/go/mod && ln -s $PWD/v 1/work/go/link && chmod 555 v 1/work/go"
+    remove_after(script, tmp_path, *(("setpriv", "--bounding-set=-dac_override") if ROOT else ()))
+
+    assert (below(tmp_path), (tmp_path / "v").stat().st_mode & 0o777) == (["v"], 0o555)
+
+
+def test_a_task_with_very_deep_folders_is_forgotten(tmp_path: Path) -> None:
+    try:
+        remove_after(f"mkdir -p 1/work/{'a/' * 1500} && touch 1/state.json", tmp_path)
+        assert not (tmp_path / "1" / "state.json").exists()
+    finally:
+        subprocess.run(["rm", "-rf", str(tmp_path / "1")], check=True)
+
+
+def test_a_task_that_could_not_be_planned_leaves_nothing(tmp_path: Path) -> None:
+    async def story(runtime: ProcessRuntime) -> None:
+        bind = Mount(kind=MountKind.BIND, source="/proc/no/x", target="/x", create_host_path=True)
+        task = shell("true", mounts=(bind,))
+        groups = Cgroups(OWNER).make(str(TASK), task.spec)
+        with pytest.raises(RuntimeFailure):
+            await runtime.start(task)
+        await runtime.remove(TASK)
+        assert (below(tmp_path), [group for group in groups if group.exists()]) == (["tasks"], [])
+
+    with_runtime(tmp_path, story)
+
+
+@pytest.mark.parametrize(
+    ("test", "free"), [(("CMD", "true"), 2), (("CMD", "true"), 0), (("TCP", "80"), 0)]
+)
+def test_an_agent_without_descriptors_does_not_blame_its_tasks(
+    tmp_path: Path, test: tuple[str, str], free: int
+) -> None:
+    async def story(runtime: ProcessRuntime) -> None:
+        await runtime.start(shell("sleep 60", ports=(Port(target=80),)))
+        limits, first_free = resource.getrlimit(resource.RLIMIT_NOFILE), os.dup(0)
+        os.close(first_free)
+        resource.setrlimit(resource.RLIMIT_NOFILE, (first_free + free, limits[1]))
+        try:
+            with pytest.raises(RuntimeFailure) as failure:
+                await runtime.probe(TASK, test, Millis(10_000))
+        finally:
+            resource.setrlimit(resource.RLIMIT_NOFILE, limits)
+        assert failure.value.temporary
+
+    with_runtime(tmp_path, story)
+
+
+async def test_a_job_of_an_abandoned_command_finishes_and_no_pipe_stays(tmp_path: Path) -> None:
+    async def is_over() -> bool:
+        return descriptors() <= before and below(tmp_path) == ["done"]
+
+    before, job = descriptors(), "(trap '' HUP; head -c 9000000 /dev/zero && touch $0/done) & wait"
+    command = await run_piped(("sh", "-c", job, str(tmp_path)), stdin=True)
+    await anext(output := command.output())
+    await command.close()
+    await asyncio.wait_for(until(is_over), 20)
+    del output
+
+
+async def test_a_terminal_is_not_watched_while_its_reader_pauses() -> None:
+    master = os.dup(0)  # the next free number
+    os.close(master)
+    command = await run_in_terminal(("yes",))
+    await anext(output := command.output())
+    found = os.isatty(master), asyncio.get_running_loop().remove_reader(master)
+    await command.close()
+    del output
+
+    assert found == (True, False)
+
+
+@pytest.mark.parametrize(("sent", "left"), [("part", []), ("whole", ["committed"])])
+async def test_the_death_of_the_agent_is_not_the_end_of_the_input(
+    tmp_path: Path, sent: str, left: list[str]
+) -> None:
+    words = (sys.executable, "-c", DYING_AGENT, sent, "sh", "-c", RESTORE, str(tmp_path))
+    _, pid = await (await run_piped(words, stdin=False)).answer(60, 100)
+    await until_gone(int(pid))
+
+    assert below(tmp_path) == left
+
+
+async def test_children_in_other_groups_end_with_a_part_of_their_input(tmp_path: Path) -> None:
+    words = ("setsid", "--wait", "sh", "-c", RESTORE, str(tmp_path))  # as `su -c` does
+    command = await run_piped(words, stdin=True)
+    await command.write(b"row\n")
+    _, pid = await anext(command.output())
+    await command.close()
+    await asyncio.wait_for(until_gone(int(pid)), 20)
+
+    assert below(tmp_path) == []
