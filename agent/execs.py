@@ -1,11 +1,12 @@
 """Runs a command inside a task: sends its output to the server and passes on the user's input."""
 
+import asyncio
 from typing import Final
 
 from agent.link import Exchange
 from agent.runtime import kafka
 from agent.runtime.base import Runtime, RuntimeFailure, Terminal
-from orb.concurrency import run_to_its_end, run_until_received
+from orb.concurrency import Work, run_to_its_end, run_until_received
 from orb.container import Hook
 from orb.ids import TaskId
 from orb.v1 import agent_pb2 as pb
@@ -14,8 +15,33 @@ from orb.wire import to_record
 CHUNK_BYTES_MAX: Final = 32 * 1024
 """The largest piece of output in one message."""
 ERROR_CHARACTERS_MAX: Final = 1_000
+EXIT_SECONDS_MAX: Final = 5.0
+"""How long an agent that stops waits for the end of commands."""
 
 ExecExchange = Exchange[pb.ExecFromTask, pb.ExecToTask]
+
+
+class Execs:
+    """The commands of all sessions. Ending one may wait for an engine that hangs; if the next
+    session waited for that, the node would count as down."""
+
+    def __init__(self) -> None:
+        self._serving: set[asyncio.Task[object]] = set()
+
+    async def __aenter__(self) -> None:
+        """Begin the time in which there are sessions."""
+
+    async def __aexit__(self, *_: object) -> None:
+        """Wait for the commands that are being ended."""
+        if self._serving:
+            await asyncio.wait(self._serving, timeout=EXIT_SECONDS_MAX)
+
+    def create_task(self, work: Work, *, name: str) -> asyncio.Task[object]:
+        """Run *work*, which its session must cancel."""
+        serving = asyncio.create_task(work, name=name)  # noqa: TID251 - `__aexit__` waits for it
+        self._serving.add(serving)
+        serving.add_done_callback(self._serving.discard)
+        return serving
 
 
 async def serve_exec(runtime: Runtime, exchange: ExecExchange, wanted: pb.StartExec) -> None:

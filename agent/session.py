@@ -8,6 +8,7 @@ import asyncio
 from typing import Final
 
 from agent.cluster import accept
+from agent.execs import Execs
 from agent.heartbeats import Heartbeats
 from agent.intake import TASKS_PER_NODE_MAX, Gap, Intake, WholeSet
 from agent.link import Exchange, Link, LinkBroken, LinkDenied
@@ -63,6 +64,7 @@ class Session:
 
     def __init__(self, parts: SessionParts) -> None:
         self._parts = parts
+        self._execs = Execs()
         self._addresses = list(parts.addresses)
         parts.chance.shuffle(self._addresses)
         self._told: tuple[str, ...] = ()
@@ -93,7 +95,7 @@ class Session:
     async def run(self) -> None:
         """Keep a session open until cancelled."""
         leader, spare, hints = "", "", 0
-        async with asyncio.TaskGroup() as probes:
+        async with self._execs, asyncio.TaskGroup() as probes:
             while True:
                 address = leader or spare or await self._next_address(probes)
                 leader = await self._run_session(address)
@@ -182,9 +184,9 @@ class Session:
         return ""
 
     async def _exchange(self, link: Link, address: str) -> None:
-        facts = self._parts.machine.facts
+        parts, facts = self._parts, self._parts.machine.facts
         call = link.session()
-        streams = Streams(link, self._parts.runtime, self._parts.images, self._parts.clock)
+        streams = Streams(link, parts.runtime, parts.images, parts.clock, self._execs)
         intake, self._witness = Intake(), Witness()
         self._heartbeats = Heartbeats(self._parts.chance)
         try:

@@ -6,7 +6,7 @@ from typing import Final, TypeVar
 
 from google.protobuf.message import Message
 
-from agent.execs import serve_exec
+from agent.execs import Execs, serve_exec
 from agent.image_streams import receive_image, send_image
 from agent.images import Images
 from agent.link import Exchange, Link, LinkBroken
@@ -47,19 +47,26 @@ log = Logger("streams")
 class Streams:
     """All streams of one session; they end with it."""
 
-    def __init__(self, link: Link, runtime: Runtime, images: Images, clock: Clock) -> None:
+    def __init__(
+        self, link: Link, runtime: Runtime, images: Images, clock: Clock, execs: Execs
+    ) -> None:
+        self._execs = execs
         self._link = link
         self._runtime = runtime
         self._images = images
         self._clock = clock
-        self._open: dict[int, asyncio.Task[None]] = {}
+        self._open: dict[int, asyncio.Task[object]] = {}
         self._group = asyncio.TaskGroup()
         self._searches = 0
 
     async def run(self) -> None:
         """Serve the streams until cancelled."""
-        async with self._group:
-            await asyncio.Event().wait()
+        try:
+            async with self._group:
+                await asyncio.Event().wait()
+        finally:
+            for stream in self._open:
+                self._stop(stream)
 
     def hear(self, wanted: pb.ServerMessage) -> None:
         """Start or stop a stream, according to a message of the types in STREAMS."""
@@ -113,7 +120,7 @@ class Streams:
             work = serve_exec(self._runtime, exchange, wanted)
         else:
             work = _refuse(exchange, pb.ExecFromTask(error=REFUSAL))
-        self._start(wanted.stream, exchange, work)
+        self._start(wanted.stream, exchange, work, self._execs)
 
     async def _answer(self, question: pb.AskImage) -> None:
         try:
@@ -135,11 +142,14 @@ class Streams:
 
     def _stop(self, stream: int) -> None:
         """Stop a stream whose user has disconnected; ignored if it has ended."""
-        if (serving := self._open.get(stream)) is not None:
+        if (serving := self._open.get(stream)) is not None and not serving.cancelling():
             serving.cancel()
 
-    def _start(self, stream: int, exchange: Exchange[Out, In], work: Work) -> None:
-        serving = self._group.create_task(_serve(stream, exchange, work), name=f"stream {stream}")
+    def _start(
+        self, stream: int, exchange: Exchange[Out, In], work: Work, execs: Execs | None = None
+    ) -> None:
+        owner = execs or self._group
+        serving = owner.create_task(_serve(stream, exchange, work), name=f"stream {stream}")
         self._open[stream] = serving
         serving.add_done_callback(lambda _: self._open.pop(stream, None))
 

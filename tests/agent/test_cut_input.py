@@ -12,6 +12,7 @@ from typing import Any, cast
 
 import pytest
 
+from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers import cut_input, engine, shells, streams
 
 RESTORE = "cat | { read -r _; echo begun; cat; echo committed; }; echo next"
@@ -84,6 +85,30 @@ def test_an_interrupted_command_with_input_is_killed_with_its_children(
     with begun(script) as shell:
         asyncio.run(interrupt(shell.pid))
         assert shell.communicate()[0] == rest
+
+
+def test_a_command_with_a_part_of_its_input_is_killed_without_the_engine() -> None:
+    class Silent(Engine):
+        answers = True
+
+        def exec_inspect(self, _: str) -> dict[str, object]:
+            if not self.answers:
+                raise RuntimeFailure("no answer", temporary=True)
+            return {"Running": True, "Pid": self._pid, "ContainerID": "/"}  # in every cgroup
+
+    async def interrupt(silent: Any) -> None:
+        ours, theirs = socket.socketpair()
+        with theirs:
+            connection = await asyncio.open_connection(sock=ours)
+            command = streams.Relayed(silent, "e", connection, tty=False)
+            await command.write(b"more")
+            await asyncio.sleep(0)
+            silent.answers = False
+            await command.close()
+
+    with begun(RESTORE) as shell:
+        asyncio.run(interrupt(Silent(shell.pid)))
+        assert shell.communicate()[0] == b""
 
 
 def test_closing_does_not_wait_for_a_command_to_read_its_input(

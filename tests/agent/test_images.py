@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 
 from agent import images
+from agent.execs import Execs
 from agent.image_streams import receive_image, send_image
 from agent.images import Images
 from agent.partials import Partial, Partials
@@ -464,7 +465,7 @@ def test_an_image_that_cannot_be_sent_from_a_full_disk_does_not_end_the_session(
 
     async def story(bench: Bench) -> None:
         link = FakeLink("a:1")
-        streams = Streams(link, FakeRuntime(SystemClock()), bench.images, SystemClock())
+        streams = Streams(link, FakeRuntime(SystemClock()), bench.images, SystemClock(), Execs())
         serving = asyncio.ensure_future(streams.run())
         await asyncio.sleep(0)
         wanted = pb.StartSendImage(stream=1, pin=PIN)

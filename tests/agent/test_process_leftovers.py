@@ -162,3 +162,13 @@ async def test_children_in_other_groups_end_with_a_part_of_their_input(tmp_path:
     await asyncio.wait_for(until_gone(int(pid)), 20)
 
     assert below(tmp_path) == []
+
+
+async def test_a_start_that_is_cancelled_closes_its_terminal() -> None:
+    before = descriptors()
+    async with asyncio.TaskGroup() as group:
+        starting = group.create_task(run_in_terminal(("true",)))
+        await asyncio.sleep(0)
+        starting.cancel()
+
+    assert (starting.cancelled(), descriptors() <= before) == (True, True)

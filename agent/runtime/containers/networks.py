@@ -126,7 +126,7 @@ class Networks:
                 raise RuntimeFailure(str(failure), temporary=True) from failure
             raise
         finally:
-            self._expecting.subtract(identities)
+            self._expecting -= Counter(identities)
             if has_failed:
                 await self.remove(identities)
 

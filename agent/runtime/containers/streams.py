@@ -41,6 +41,9 @@ _NOT_BEGUN: Final = b"error: the command could not be started: the container has
 class Command:
     """A command inside a container, with its input and output. Create one with `start`."""
 
+    _IS_PATIENT = False
+    """Whether it is ended even if the engine starts it late."""
+
     def __init__(
         self,
         engine: Engine,
@@ -86,7 +89,15 @@ class Command:
             raise RuntimeFailure("the container is gone") from error
         path = f"/exec/{made['Id']}/start"
         began = asyncio.get_running_loop().time()
-        streams = await engine.open("POST", path, {}, {"Detach": False, "Tty": tty})
+        opening = asyncio.ensure_future(
+            engine.open("POST", path, {}, {"Detach": False, "Tty": tty})
+        )
+        try:
+            streams = await (asyncio.shield(opening) if cls._IS_PATIENT else opening)
+        except asyncio.CancelledError:
+            with contextlib.suppress(RuntimeFailure):  # the engine starts it all the same
+                await cls(engine, made["Id"], await opening, tty=tty).close()
+            raise
         started = cls(engine, made["Id"], streams, tty=tty)
         started._began = began
         return started
@@ -163,16 +174,17 @@ class Command:
             if self._has_ended():
                 return
             with contextlib.suppress(RuntimeFailure):
-                for _ in range(START_POLLS_MAX):
-                    inspected = await self._inspect()
-                    if self._has_ended():
-                        return
-                    pid = int(str(inspected.get("Pid") or 0))
-                    if pid:
-                        if belongs(pid, str(inspected["ContainerID"])):
-                            self._end(pid)
-                        return
-                    await asyncio.sleep(START_POLL_SECONDS)
+                for number in range(1, START_POLLS_MAX + 1):
+                    if (await self._inspect()).get("Pid") or self._has_ended():
+                        break
+                    await asyncio.sleep(START_POLL_SECONDS * (number if self._IS_PATIENT else 1))
+                if pid := self._local_pid():
+                    self._end(pid)
+
+    def _local_pid(self) -> int:
+        """Its process on this machine; 0 if none is known."""
+        pid = 0 if self._has_ended() else int(str(self._known.get("Pid") or 0))
+        return pid if pid and belongs(pid, str(self._known["ContainerID"])) else 0
 
     def _end(self, pid: int) -> None:
         with contextlib.suppress(OSError):
@@ -194,6 +206,7 @@ class Relayed(Command):
     """A command whose output may be taken slowly. The engine silently drops what it could not pass
     on within 2 s after the end of a command, so the rest is read at once then."""
 
+    _IS_PATIENT = True
     _reading: "asyncio.Future[None] | None" = None
     _guarding: "asyncio.Future[None] | None" = None
     """Begins with the first input, unless that comes from a terminal."""
@@ -270,6 +283,8 @@ class Relayed(Command):
                 await super().close()
             finally:
                 if self._switch is not None:
+                    if (pid := self._local_pid()) and cut_input.must_end(pid):
+                        shells.kill_family(pid)  # the engine has not answered
                     self._switch.close()
 
     def _end(self, pid: int) -> None:
