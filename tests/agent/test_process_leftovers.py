@@ -28,10 +28,11 @@ from tests.agent.test_process_runtime import (
 pytestmark = pytest.mark.slow
 
 REMOVE = """
-import os, pathlib, sys
+import pathlib, sys
 from agent.runtime.processes.folder import Folder
 Folder(pathlib.Path(sys.argv[1])).remove()
 """
+SHELL = ("env", "--default-signal", "sh", "-c")
 RESTORE = "read line; echo $$; cat >/dev/null; touch $0/committed"
 DYING_AGENT = """
 import asyncio, os, signal, sys
@@ -146,7 +147,7 @@ async def test_a_terminal_is_not_watched_while_its_reader_pauses() -> None:
 async def test_the_death_of_the_agent_is_not_the_end_of_the_input(
     tmp_path: Path, sent: str, left: list[str]
 ) -> None:
-    words = (sys.executable, "-c", DYING_AGENT, sent, "sh", "-c", RESTORE, str(tmp_path))
+    words = (sys.executable, "-c", DYING_AGENT, sent, *SHELL, RESTORE, str(tmp_path))
     _, pid = await (await run_piped(words, stdin=False)).answer(60, 100)
     await until_gone(int(pid))
 
@@ -154,7 +155,7 @@ async def test_the_death_of_the_agent_is_not_the_end_of_the_input(
 
 
 async def test_children_in_other_groups_end_with_a_part_of_their_input(tmp_path: Path) -> None:
-    words = ("setsid", "--wait", "sh", "-c", RESTORE, str(tmp_path))  # as `su -c` does
+    words = ("setsid", "--wait", *SHELL, RESTORE, str(tmp_path))  # as `su -c` does
     command = await run_piped(words, stdin=True)
     await command.write(b"row\n")
     _, pid = await anext(command.output())
@@ -172,3 +173,14 @@ async def test_a_start_that_is_cancelled_closes_its_terminal() -> None:
         starting.cancel()
 
     assert (starting.cancelled(), descriptors() <= before) == (True, True)
+
+
+@pytest.mark.parametrize("size", [1, 100_000, 3_000_000])
+async def test_a_command_gets_all_of_its_input_and_the_end(size: int) -> None:
+    command = await run_piped(("wc", "-c"), stdin=True)
+    await command.write(bytes(size))
+    await command.write(b"")
+    answer = await command.answer(60, 100)
+    await command.close()
+
+    assert answer == (0, f"{size}\n".encode())
