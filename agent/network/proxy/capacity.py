@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterator
 from typing import Final
 
 from agent.network.base import ProxyFailure
-from agent.network.layout import Backend, Layout, service_of
+from agent.network.layout import Layout, service_of
 from agent.network.proxy.former_workers import surplus_among
 from agent.network.proxy.half_closed import REOPENED
 from agent.network.proxy.socket import MasterSocket
@@ -22,6 +22,10 @@ REPORTED_UNTIL: Final = 0.8
 _HALF_CLOSED: Final = f"{REOPENED}.in"
 """Each request in this frontend takes two more connections of the proxy. They count for all HTTP
 backends, since HAProxy cannot tell whose they are. That leaves each a third of its limit."""
+_REFUSAL: Final = (
+    'deny status 503 content-type text/plain string "The service has too many open requests.\\n" '
+    "hdr Connection close"  # or refused clients would use up the reserve
+)
 
 
 def places_in(layout: Layout) -> int:
@@ -36,17 +40,28 @@ def total(layout: Layout, limit: int) -> int:
     return limit + max(0, min(limit // 4, (limit - places_in(layout)) // 2))
 
 
-def request_rules(backend: Backend, limit: int, *, can_hold: bool) -> Iterator[str]:
-    """Limit the open requests of an HTTP backend, since all hosts share the ports of the ingress.
-    Calls have no limit: many of them share a connection. The count includes this request. A port
-    must fill before this rule applies, or its last connection would refuse all waiting clients."""
-    if not backend.has_calls:
-        why = 'content-type text/plain string "The service has too many open requests.\\n"'
-        why += " hdr Connection close"  # or refused clients would use up the reserve
-        if can_hold:
-            yield f"    http-request set-var(txn.inner) fe_conn({_HALF_CLOSED}),mul(2)"
-        used = "be_conn,add(txn.inner)" if can_hold else "be_conn"
-        yield f"    http-request deny status 503 {why} if {{ {used} gt {limit} }}"
+def request_rules(layout: Layout, limit: int, *, can_hold: bool) -> dict[str, list[str]]:
+    """The rules that limit the open requests of each HTTP backend, since all hosts share the ports
+    of the ingress. Calls have no limit: many of them share a connection.
+
+    A port must fill before requests are refused, or its last connection would refuse all waiting
+    clients. So a backend gets up to half of the reserve for its other requests as its port fills.
+    A queue is no alternative: requests in it keep their connections."""
+    spare = (total(layout, limit) - limit) // 2
+    ports = {frontend.http: frontend.name for frontend in layout.frontends}
+    found: dict[str, list[str]] = {}
+    for name, backend in layout.backends.items():
+        if backend.is_http and not backend.has_calls:
+            rules, used = list[str](), "be_conn"  # includes this request
+            if can_hold:
+                rules.append(f"    http-request set-var(txn.inner) fe_conn({_HALF_CLOSED}),mul(2)")
+                used += ",add(txn.inner)"
+            if name in ports:
+                share = f"fe_conn({ports[name]}),mul({spare}),div({limit})"
+                rules.append(f"    http-request set-var(txn.spare) {share}")
+                used += ",sub(txn.spare)"
+            found[name] = [*rules, f"    http-request {_REFUSAL} if {{ {used} gt {limit} }}"]
+    return found
 
 
 async def overloads(

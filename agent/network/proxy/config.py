@@ -121,8 +121,9 @@ def config_text(layout: Layout, setting: Setting) -> str:
         lines += hold.entrances(held, setting.user)
         lines += half_closed.frontends(hold.keys(held).name, setting.user)
     lines += entering.WITHOUT_SERVERS if layout.entrances else ()
+    limits = capacity.request_rules(layout, setting.connections_max, can_hold=setting.can_hold)
     for backend in layout.backends.values():
-        lines += _backend(backend, layout, setting)
+        lines += _backend(backend, layout, setting, limits.get(backend.name, ()))
     return "\n".join(lines) + "\n"
 
 
@@ -316,7 +317,9 @@ _WITHOUT_TLS: Final = (
 other programs may build their links from it."""
 
 
-def _backend(backend: Backend, layout: Layout, setting: Setting) -> Iterator[str]:
+def _backend(
+    backend: Backend, layout: Layout, setting: Setting, limit_rules: Iterable[str]
+) -> Iterator[str]:
     yield ""
     yield f"backend {backend.name}" + f" from {REQUESTS}" * backend.is_http
     if setting.can_hold:
@@ -328,9 +331,7 @@ def _backend(backend: Backend, layout: Layout, setting: Setting) -> Iterator[str
         yield "    http-request set-var(txn.began) date(0,us)"
         yield "    http-after-response set-var(txn.status) status"
         yield "    http-after-response set-var(txn.took) date(0,us),sub(txn.began)"
-        yield from capacity.request_rules(
-            backend, setting.connections_max, can_hold=setting.can_hold
-        )
+        yield from limit_rules
         yield from (*grpc_calls.RULES, _WITHOUT_TLS, *_WITHOUT_OFFERS) if backend.has_calls else ()
         yield f"    http-request set-header Connection close if {_ALONE}"
         # The target may be closing a reused connection.

@@ -18,8 +18,9 @@ from agent.network.proxy.socket import MasterSocket, Processes
 from orb.ids import ServiceKey
 from orb.routes import Listen, Rule, Trouble
 from tests.agent.network.builders import a_route, a_table, a_target
-from tests.agent.network.proxy_bench import HERE, Bench, needs_haproxy, with_bench
+from tests.agent.network.proxy_bench import HERE, Bench, needs_haproxy, start_server, with_bench
 from tests.cluster.harness import free_port, patiently
+from tests.serving import until
 
 LIMIT = 20
 REMEDY = "; `orbctl restart` a service that hangs, or spread the clients over more nodes"
@@ -155,3 +156,31 @@ def test_the_reserve_leaves_listening_sockets_their_files() -> None:
     listens = [Listen(target=port, published=port) for port in range(1_000, 1_020)]
     layout = layout_of(a_table(a_route(listens=listens)), Machine(addresses=(HERE,)))
     assert [total(layout, limit) for limit in (10, 20, 24, 100)] == [10, 20, 26, 125]
+
+
+@pytest.mark.slow
+@needs_haproxy
+def test_clients_of_a_full_port_wait_while_a_request_by_host_name_is_open(tmp_path: Path) -> None:
+    may_answer, begun = asyncio.Event(), list[bytes]()
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        if request := await reader.read(10_000):
+            begun.append(request)
+            await may_answer.wait()
+            writer.write(b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n")
+
+    async def story(bench: Bench) -> None:
+        bench.proxy._setting = replace(bench.proxy._setting, connections_max=LIMIT)
+        by_host, port = replace(bench, port=free_port()), free_port()
+        listens, rules = [Listen(target=80, published=bench.port)], [Rule(host="x", target=80)]
+        route = a_route("web", a_target(1, port, address=HERE), listens=listens, rules=rules)
+        layout = layout_of(a_table(route), Machine(addresses=(HERE,)))
+        entrance = replace(layout.entrances[0], binds=(Place(HERE, by_host.port),))
+        async with await start_server(serve, HERE, port):
+            await bench.proxy.put(replace(layout, entrances=(entrance,)))
+            asked = [asyncio.ensure_future(one.get()) for one in (by_host, *[bench] * 2 * LIMIT)]
+            await until(lambda: len(begun) > LIMIT or any(one.done() for one in asked))
+            may_answer.set()
+            assert await asyncio.gather(*asked) == ["HTTP/1.1 200 OK"] * len(asked)
+
+    with_bench(tmp_path, story)
