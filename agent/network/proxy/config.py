@@ -108,8 +108,9 @@ def config_text(layout: Layout, setting: Setting) -> str:
     held = list(layout.backends.values()) if setting.can_hold else []
     lines = [*_global(setting, layout), *(hold.loaded(setting.limits) if held else ())]
     lines += [*_defaults(setting, layout.network), *hold.NAMED, *_IDLE]
+    total = capacity.total(layout, setting.connections_max)
     for frontend in layout.frontends:
-        lines += _frontend(frontend, layout, setting)
+        lines += _frontend(frontend, layout, setting, total)
     listed = certificates(layout, setting.certificates).name
     for entrance in layout.entrances:
         tls = f" ssl crt-list {listed} alpn h2,http/1.1" if entrance.is_tls else ""
@@ -242,7 +243,7 @@ def _common(setting: Setting) -> Iterator[str]:
     yield "    option redispatch 1"
 
 
-def _frontend(frontend: Frontend, layout: Layout, setting: Setting) -> Iterator[str]:
+def _frontend(frontend: Frontend, layout: Layout, setting: Setting, total: int) -> Iterator[str]:
     yield ""
     yield f"frontend {frontend.name}"
     yield from _binds(frontend.binds, "")
@@ -261,7 +262,7 @@ def _frontend(frontend: Frontend, layout: Layout, setting: Setting) -> Iterator[
         case Kind.SNIFFED | Kind.HTTP:
             on_demand = layout.backends[frontend.http].on_demand
             yield from sniffing.rules(
-                frontend, layout.network, can_hold=setting.can_hold, on_demand=on_demand
+                frontend, layout.network, total, can_hold=setting.can_hold, on_demand=on_demand
             )
 
 

@@ -18,11 +18,17 @@ _HAS_CLOSED: Final = "{ var(txn.closed) -m bool }"
 _SET_KEY: Final = "    tcp-request session set-var(sess.whose) fc_pp_unique_id"
 
 
-def detection_rules(backend: str, is_request: str, *, on_demand: bool) -> Iterator[str]:
-    """Rules of a port before it is switched to HTTP, for requests to *backend*."""
+def detection_rules(backend: str, is_request: str, total: int, *, on_demand: bool) -> Iterator[str]:
+    """Rules of a port before it is switched to HTTP, for requests to *backend*. *total* is the
+    most connections of the proxy."""
     if on_demand:  # a client that closes its side later counts as gone there
         yield f"    tcp-request content lua.settle if {is_request}"
     yield f"    tcp-request content set-var(txn.closed) lua.has_closed if {is_request}"
+    # Each request needs three connections. Too many would fill the proxy with their first two and
+    # wait for each other. In a queue they would wait for those of any service that hangs.
+    yield f"    tcp-request content set-var(txn.open) be_conn({backend}) if {_HAS_CLOSED}"
+    is_full = f"{{ be_conn({HALF_CLOSED}),add(1),mul(3),add(txn.open) gt {total} }}"
+    yield f"    tcp-request content reject if {_HAS_CLOSED} {is_full}"
     yield f"    tcp-request content set-var(txn.held) str({key_of(backend)}) if {_HAS_CLOSED}"
     yield f"    tcp-request content accept if {_HAS_CLOSED}"
 

@@ -46,9 +46,12 @@ _UNDECIDED: Final = " ".join(
 _IS: Final = "{{ var(txn.first) -m str {} }}"
 
 
-def rules(frontend: Frontend, network: str, *, can_hold: bool, on_demand: bool) -> Iterator[str]:
+def rules(
+    frontend: Frontend, network: str, total: int, *, can_hold: bool, on_demand: bool
+) -> Iterator[str]:
     """Send HTTP requests to one backend of a port and plain TCP to the other. *can_hold*: closed
-    sending sides can be detected. *network* has the addresses of services."""
+    sending sides can be detected. *network* has the addresses of services. *total* is the most
+    connections of the proxy."""
     is_http = frontend.kind is Kind.HTTP
     if is_http:
         yield "    tcp-request session set-var(sess.began) date(0,ms)"
@@ -75,7 +78,9 @@ def rules(frontend: Frontend, network: str, *, can_hold: bool, on_demand: bool) 
     yield "    tcp-request content unset-var(txn.head)"  # it would persist for the connection
     is_request = _IS.format("request")
     if can_hold:
-        yield from half_closed.detection_rules(frontend.http, is_request, on_demand=on_demand)
+        yield from half_closed.detection_rules(
+            frontend.http, is_request, total, on_demand=on_demand
+        )
     yield f"    tcp-request content switch-mode http if {is_request}"
     yield f"    tcp-request content accept if {{ req.len gt 0 }} !{_IS.format('beginning')}"
     if is_http:

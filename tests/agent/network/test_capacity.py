@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import signal
 import socket
 from contextlib import ExitStack
 from dataclasses import replace
@@ -184,3 +185,26 @@ def test_clients_of_a_full_port_wait_while_a_request_by_host_name_is_open(tmp_pa
             assert await asyncio.gather(*asked) == ["HTTP/1.1 200 OK"] * len(asked)
 
     with_bench(tmp_path, story)
+
+
+@pytest.mark.slow
+@needs_haproxy
+def test_a_burst_of_half_closed_requests_does_not_block_the_proxy(tmp_path: Path) -> None:
+    async def story(bench: Bench) -> None:
+        bench.proxy._setting = replace(bench.proxy._setting, connections_max=LIMIT)
+        await bench.proxy.put(bench.layout(1))
+        await patiently(bench.answers)
+        (worker,), place = await bench.workers(), (HERE, bench.port)
+        clients = [stack.enter_context(socket.create_connection(place, 20)) for _ in range(LIMIT)]
+        await bench.has_clients(LIMIT)
+        os.kill(worker, signal.SIGSTOP)  # so that all arrive at once
+        for client in clients:
+            client.send(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n", socket.MSG_MORE)
+            client.shutdown(socket.SHUT_WR)
+        os.kill(worker, signal.SIGCONT)
+        answers = {client.recv(12) for client in clients}
+        assert answers - {b"HTTP/1.1 503"} == {b"HTTP/1.1 200", b""}
+        assert await bench.answers()
+
+    with ExitStack() as stack:
+        with_bench(tmp_path, story)
