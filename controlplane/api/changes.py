@@ -1,7 +1,9 @@
 """Handles changes: converts each request to a command for the log."""
 
+import asyncio
 from dataclasses import replace
 from typing import Final, Protocol
+from weakref import WeakValueDictionary
 
 from controlplane.api import checks
 from controlplane.api.awaited_rules import await_rules
@@ -40,8 +42,11 @@ from controlplane.api.requests import (
     apply_command,
     environment_of,
     reason_of,
+    scale_command,
+    trust_command,
     undo_command,
 )
+from controlplane.api.retries import Numbered, first_answer, is_stored
 from controlplane.api.sidecar_folders import may_leave_folders, notes_on_sidecar_folders
 from controlplane.api.unchecked_ports import notes_on_unchecked_ports
 from controlplane.dispatcher.images import Images
@@ -56,10 +61,8 @@ from controlplane.state.commands import (
     ForgetUser,
     RemoveSecret,
     RestartServices,
-    ScaleService,
     SetAvailability,
     SetSecret,
-    SetTrust,
     Steering,
     SteerRollout,
 )
@@ -70,14 +73,11 @@ from controlplane.state.tables import State
 from orb import telemetry
 from orb.clock import Clock
 from orb.errors import Conflict, InvalidInput, NotFound, OrbError
-from orb.ids import AppKey, Millis, NodeName, ServiceKey
+from orb.ids import AppKey, Millis, NodeName
 from orb.lifecycle import Availability
 from orb.logs import Logger
-from orb.spec import REPLICAS_MAX
-from orb.trust import Trust
 from orb.v1 import control_pb2 as pb
 from orb.validate.contents import check_secret
-from orb.wire import to_record
 
 log = Logger("api")
 
@@ -85,13 +85,6 @@ JOB_TIMEOUT_MS_MAX: Final = 366 * 24 * 3_600_000
 """The longest time limit for the jobs of a drain."""
 CLIENT_CHARACTERS_MAX: Final = 64
 SEQUENCE_MAX: Final = 2**62
-
-
-class _Numbered(Protocol):
-    """A request with a change and a sequence number: if repeated, it gets the first answer."""
-
-    client: str
-    sequence: int
 
 
 _SECONDS: Final = telemetry.Histogram(
@@ -147,12 +140,15 @@ class Changes:
         self._reading = reading
         self._clock = clock
         self._images = images
+        self._secrets = WeakValueDictionary[tuple[str, str], asyncio.Lock]()
 
     async def apply(self, request: pb.ApplyRequest, author: str, trace: str) -> pb.ApplyReply:
         """Create or update an app to match the spec."""
         command = apply_command(request)
         look = await self._reading.look(stale=False)
         state, app = look.state, app_named(command)
+        if first := first_answer(state, request):
+            return _reply(app.app, first)
         command = with_kept_settings(state, command, request)
         await check_declared(state, command, request)
         notes = notes_on_same_project(state, app, request)
@@ -175,19 +171,13 @@ class Changes:
 
     async def scale(self, request: pb.ScaleRequest, author: str, trace: str) -> pb.ApplyReply:
         """Change the numbers of replicas of an app's services."""
-        others = dict(sorted(request.others.items()))
-        if not all(0 <= count <= REPLICAS_MAX for count in (request.replicas, *others.values())):
-            raise InvalidInput(f"a service has 0 to {REPLICAS_MAX} replicas")
-        service = to_record(request.service, ServiceKey, "service")
-        command = ScaleService(
-            service=service._replace(environment=environment_of(service.environment)),
-            replicas=request.replicas,
-            reason=reason_of(request.reason),
-            others=others,
-        )
-        if not (any(others.values()) or request.replicas):
-            return _reply(service.app, await self._measured(command, request, author, trace))
+        command = scale_command(request)
+        app = command.service.app
+        if not (any(command.others.values()) or request.replicas):
+            return _reply(app, await self._measured(command, request, author, trace))
         state = (await self._reading.look(stale=False)).state
+        if first := first_answer(state, request):
+            return _reply(app, first)
         checks.check_scale(state, command)
         return await self._released(state, command.service.owner, command, request, author, trace)
 
@@ -195,10 +185,10 @@ class Changes:
         """Restore an app to a kept release."""
         command = undo_command(request)
         state = (await self._reading.look(stale=False)).state
-        last = state.clients.get(request.client)
-        if last is None or last.sequence != request.sequence:  # a retry gets its first answer
-            await check_former_images(state, self._images, command)
-            await checks.check_undo(state, command)
+        if first := first_answer(state, request):
+            return _reply(command.app.app, first)
+        await check_former_images(state, self._images, command)
+        await checks.check_undo(state, command)
         return await self._released(state, command.app, command, request, author, trace)
 
     async def restart(self, request: pb.RestartRequest, author: str, trace: str) -> pb.ApplyReply:
@@ -209,6 +199,8 @@ class Changes:
             reason=reason_of(request.reason),
         )
         state = (await self._reading.look(stale=False)).state
+        if first := first_answer(state, request):
+            return _reply(command.app.app, first)
         checks.check_restart(state, command)
         return await self._released(state, command.app, command, request, author, trace)
 
@@ -236,13 +228,18 @@ class Changes:
         """Store a secret; new content updates the services that use it."""
         check_secret(request.name, request.content)
         environment = environment_of(request.environment)
+        # The parts of two contents would replace each other without end.
+        async with self._secrets.setdefault((environment, request.name), asyncio.Lock()):
+            return await self._set_secret(environment, request, author, trace)
+
+    async def _set_secret(
+        self, environment: str, request: pb.SetSecretRequest, author: str, trace: str
+    ) -> pb.SetSecretReply:
+        command = SetSecret(environment=environment, name=request.name, content=request.content)
         look = await self._reading.look(stale=False)
+        if (first := first_answer(look.state, request)) and not is_stored(look.state, command):
+            return pb.SetSecretReply(changed=first.changed, changes=first.details)
         await checks.check_stored(look.state, environment, request.name, request.content)
-        command = SetSecret(
-            environment=environment,
-            name=request.name,
-            content=request.content,
-        )
         warnings = tuple(warnings_of_waiting_versions(look.state, environment, request.name))
         warnings += tuple(warnings_of_completed_work(look.state, command))
         if request.spare_work:
@@ -275,15 +272,7 @@ class Changes:
 
     async def set_trust(self, request: pb.SetTrustRequest, author: str) -> pb.SetTrustReply:
         """Grant and revoke permissions of an environment."""
-        for word in (*request.allow, *request.deny):
-            if word not in set(Trust):
-                words = ", ".join(sorted(Trust))
-                raise InvalidInput(f"{word[:40]!r} must be one of {words}")
-        command = SetTrust(
-            environment=environment_of(request.environment),
-            allow=tuple(request.allow),
-            deny=tuple(request.deny),
-        )
+        command = trust_command(request)
         applied = await self._proposed(command, request, author)
         return pb.SetTrustReply(changed=applied.changed, allowed=applied.details)
 
@@ -353,7 +342,7 @@ class Changes:
             log.warning("a new server of that name would renew the access", name=name, why=error)
 
     async def _released(
-        self, state: State, app: AppKey, command: Command, request: _Numbered, *origin: str
+        self, state: State, app: AppKey, command: Command, request: Numbered, *origin: str
     ) -> pb.ApplyReply:
         """Propose a release, and warn if it endangers data or the majority of a database."""
         risks, data = risks_of_change(state, app), given_up(state, app)
@@ -364,7 +353,7 @@ class Changes:
         return reply
 
     async def _proposed(
-        self, command: Command, request: _Numbered, author: str, trace: str = ""
+        self, command: Command, request: Numbered, author: str, trace: str = ""
     ) -> Applied:
         """Propose a command that gets the same answer each time it is sent."""
         if len(request.client) > CLIENT_CHARACTERS_MAX:
@@ -381,7 +370,7 @@ class Changes:
         return done(answer)
 
     async def _measured(
-        self, command: Command, request: _Numbered, author: str, parent: str
+        self, command: Command, request: Numbered, author: str, parent: str
     ) -> Applied:
         """Like `_proposed`, with a trace span and a measured duration; for changes of apps."""
         checks.check_nothing_lost(await self._reading.look(stale=True))

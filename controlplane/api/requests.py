@@ -2,12 +2,13 @@
 
 from typing import Final
 
-from controlplane.state.commands import ApplyApp, UndoRelease
+from controlplane.state.commands import ApplyApp, ScaleService, SetTrust, UndoRelease
 from orb import cron, validate
 from orb.config_kinds import NAME
 from orb.errors import InvalidInput
 from orb.ids import AppKey, ServiceKey
-from orb.spec import DEFAULT_ENVIRONMENT, AppSpec
+from orb.spec import DEFAULT_ENVIRONMENT, REPLICAS_MAX, AppSpec
+from orb.trust import Trust
 from orb.v1 import control_pb2 as pb
 from orb.v1 import types_pb2
 from orb.validate.contents import check_contents
@@ -59,6 +60,33 @@ def undo_command(request: pb.UndoRequest) -> UndoRelease:
         reason=reason_of(request.reason),
         expected_release=request.expected_release if request.HasField("expected_release") else None,
         with_secrets=request.with_secrets,
+    )
+
+
+def scale_command(request: pb.ScaleRequest) -> ScaleService:
+    """The command for a scale request. Raises InvalidInput."""
+    others = dict(sorted(request.others.items()))
+    if not all(0 <= count <= REPLICAS_MAX for count in (request.replicas, *others.values())):
+        raise InvalidInput(f"a service has 0 to {REPLICAS_MAX} replicas")
+    service = to_record(request.service, ServiceKey, "service")
+    return ScaleService(
+        service=service._replace(environment=environment_of(service.environment)),
+        replicas=request.replicas,
+        reason=reason_of(request.reason),
+        others=others,
+    )
+
+
+def trust_command(request: pb.SetTrustRequest) -> SetTrust:
+    """The command that grants and revokes permissions. Raises InvalidInput."""
+    for word in (*request.allow, *request.deny):
+        if word not in set(Trust):
+            words = ", ".join(sorted(Trust))
+            raise InvalidInput(f"{word[:40]!r} must be one of {words}")
+    return SetTrust(
+        environment=environment_of(request.environment),
+        allow=tuple(request.allow),
+        deny=tuple(request.deny),
     )
 
 
