@@ -18,6 +18,7 @@ from cli.naming import (
     split_scale,
 )
 from cli.other_tools import usual
+from cli.outages import despite_outage
 from cli.queries import KEPT_MAX, AppliedRelease, Failed, Query
 from cli.release_state import later_rollback, later_undo
 from cli.restores import check_not_restored
@@ -243,11 +244,12 @@ def delete(scope: Scope, *, app: str, yes: bool, detach: bool, timeout: float) -
 
 async def _until_gone(client: "Client", environment: str, app: str) -> None:
     screen, told = Screen(), -1
+    services = Query(kind="services", environment=environment, app=app)
     async for views in client.watch(Query(kind="replicas", environment=environment, app=app)):
         if not views:
             screen.say("done: all replicas have stopped")
             return
-        if await client.services(Query(kind="services", environment=environment, app=app)):
+        if await despite_outage(lambda: client.services(services)):
             await check_not_restored(
                 client,
                 f"the deletion of {app}",

@@ -5,6 +5,7 @@ from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, cast
 
 from cli.formatting import listed
+from cli.outages import LAST_LOOK_S
 from cli.queries import Query, StillGoing
 from cli.screen import note
 from orb.cluster import NodeView
@@ -31,13 +32,16 @@ async def warning_of_unreached_nodes(
 
 async def _warn(client: "Client", environment: str, apps: Iterable[str]) -> None:
     """The servers leave out nodes that surely have nothing of the apps."""
+    import asyncio
+
     views: dict[str, NodeView] = {}
     try:
         for app in apps:
             query = Query(kind="nodes", environment=environment, app=app, unreached=True)
-            found = cast("tuple[NodeView, ...]", await client.get(query))
+            async with asyncio.timeout(LAST_LOOK_S):
+                found = cast("tuple[NodeView, ...]", await client.get(query))
             views.update((view.name, view) for view in found)
-    except OrbError:  # the work is done, even if this is not known
+    except (OrbError, TimeoutError):  # the work is done, even if this is not known
         note(
             "warning: the servers did not say which nodes are down, and nothing was stopped on "
             "those: see `orbctl get nodes`"

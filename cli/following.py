@@ -12,6 +12,7 @@ import click
 from cli.early_lines import LINES_MAX, ORB, EarlyLines
 from cli.formatting import now, plain, repeats
 from cli.older_servers import failed_replica, paused_by
+from cli.outages import LAST_LOOK_S
 from cli.progress import News, block, summary, troubles
 from cli.queries import AppliedRelease, Failed, LogQuery, StillGoing, Unreachable, View
 from cli.release_state import ReleaseState, outcome, with_views
@@ -28,8 +29,6 @@ if TYPE_CHECKING:
 
 LOOK_AGAIN_S: Final = 1.0
 """How often the state is updated even without changes, in seconds: some states depend on time."""
-LAST_LOOK_S: Final = 10.0
-"""How long the state may take that is shown after a timeout, in seconds."""
 LOOKS_WAITING_MAX: Final = 16
 """Queued answers of watches; at the limit the watches wait."""
 _KINDS: Final = ("releases", "services", "replicas", "rollouts")

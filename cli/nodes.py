@@ -9,6 +9,7 @@ from cli.completion import complete_name
 from cli.down_nodes import warn_of_down_nodes
 from cli.fetching import fetch_for_drain
 from cli.formatting import count, duration, listed, now, plain, until
+from cli.outages import despite_outage
 from cli.queries import Failed, LabelChange, Query
 from cli.restores import fail_drain
 from cli.safe_output import outlast_readers
@@ -129,15 +130,15 @@ def drain(
             await _begin(client, nodes, None if job_timeout is None else job_timeout - waited)
             if hurry.is_set():
                 note(f"{', '.join(nodes)}: the drain has just begun, and continues without orbctl")
+        what = f"the drain of {', '.join(nodes)}"
         for node in nodes:
-            view = await _node(client, node)
+            view = await finish(_node(client, node), None, what)
             warn_of_last_images(view)
             warn_of_idle_data(view)
         if detach:
             click.echo(f"{', '.join(nodes)}: draining")
             return
         try:
-            what = f"the drain of {', '.join(nodes)}"
             await finish(_until_empty(client, nodes), timeout, what, spent=waited)
         except asyncio.CancelledError:
             uncordon = f"`orbctl uncordon {' '.join(nodes)}`"
@@ -381,4 +382,4 @@ async def _obstacles(client: "Client", draining: list[NodeView]) -> list[str]:
     """Why replicas cannot leave, as in `status`."""
     found = [f"{view.name} cannot be drained: {why}" for view in draining for why in view.obstacles]
     names = [view.name for view in draining]
-    return found or older_servers.obstacles((await client.status()).problems, names)
+    return found or older_servers.obstacles((await despite_outage(client.status)).problems, names)

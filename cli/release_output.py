@@ -3,6 +3,7 @@
 from contextlib import asynccontextmanager, suppress
 from typing import TYPE_CHECKING
 
+from cli.outages import LAST_LOOK_S
 from cli.queries import AppliedRelease, Query, Unreachable
 from cli.scope import finish
 from orb.errors import Unavailable
@@ -19,11 +20,14 @@ async def printing_releases(
 ) -> "AsyncIterator[None]":
     """Print the releases at the end, also after an error. If no server answers, that error stays;
     without one it raises StillGoing, because the releases have not failed."""
+    import asyncio
+
     try:
         yield
     except BaseException:
-        with suppress(Unavailable, Unreachable):
-            await _print(client, environment, made, output)
+        with suppress(Unavailable, Unreachable, TimeoutError):
+            async with asyncio.timeout(LAST_LOOK_S):
+                await _print(client, environment, made, output)
         raise
     what = ", ".join(f"release {one.release} of {one.app}" for one in made)
     verb = f"orbctl wait {made[0].app} --release {made[0].release}"

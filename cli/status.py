@@ -2,12 +2,14 @@
 
 import re
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 import click
 
 from cli.columns import name_of, view_table
 from cli.formatting import coloured, count, duration, now, plain, share
+from cli.outages import despite_outage
 from cli.output import output_option, print_document, print_watched, single, watch_option
 from cli.queries import Query, View
 from cli.scope import Scope, with_scope
@@ -53,7 +55,8 @@ def status(scope: Scope, *, output: str, watch: bool, stale: bool) -> None:
             if output in {"json", "yaml"}:
                 print_watched(single("status", view), output)
             else:
-                screen.draw(await _summary_lines(client, view, output, stale=False))
+                lines = partial(_summary_lines, client, view, output, stale=False)
+                screen.draw(await despite_outage(lines))
 
     scope.run(for_ever if watch else once)
 
