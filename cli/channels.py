@@ -192,9 +192,13 @@ class Channels:
             try:
                 ask = channel.unary_stream(SERVICE + method, _serialize, answer.FromString)
                 async with self._users.using(channel):
-                    async for message in ask(request):
-                        begun = True
-                        yield message
+                    call = ask(request)
+                    try:
+                        async for message in call:
+                            begun = True
+                            yield message
+                    finally:
+                        call.cancel()  # or it stays open until the garbage collector finds it
             except grpc.aio.AioRpcError as error:
                 if begun:
                     self.follow(error)
