@@ -42,11 +42,13 @@ class Contents:
         try:
             while fetch.missing:
                 self._wake()
+                arrived = len(fetch.found)
                 try:
                     async with asyncio.timeout(ASK_AGAIN_SECONDS):
                         await fetch.complete.wait()
                 except TimeoutError:
-                    self._asked -= fetch.missing
+                    if len(fetch.found) == arrived:  # else the rest is on its way over a slow link
+                        self._asked -= fetch.missing
         finally:
             self._fetches.remove(fetch)
         return fetch.found

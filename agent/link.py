@@ -18,6 +18,8 @@ from orb.v1 import types_pb2
 
 MESSAGE_BYTES_MAX: Final = 16 * 1024 * 1024
 """The largest message in either direction; a larger one breaks the session."""
+WINDOW_BYTES: Final = 4 * 1024 * 1024
+"""A server waits while so much of one stream on the session's connection is unread."""
 KEEPALIVE_EVERY_MS: Final = 2_000
 """The interval of keepalive pings; servers must allow it."""
 KEEPALIVE_ANSWER_MS: Final = 4_000
@@ -51,6 +53,10 @@ _SESSION_OPTIONS: Final = (
     # Without this option it takes a minute to detect a peer that is stopped while its kernel
     # answers.
     ("grpc.http2.ping_timeout_ms", KEEPALIVE_ANSWER_MS),
+    # Keepalive pings pause while data arrives. The pings that measure the bandwidth are sent just
+    # then, so on a slow link their answers would wait behind the data and break the session.
+    ("grpc.http2.bdp_probe", 0),
+    ("grpc.http2.lookahead_bytes", WINDOW_BYTES),
 )
 _STREAMS_OPTIONS: Final = (
     *_OPTIONS,

@@ -50,6 +50,8 @@ HELLO_WITHIN_S: Final = 10.0
 """The timeout for the first message of a session, in seconds."""
 WRITE_WITHIN_S: Final = 10.0
 """A session ends if its agent accepts no message for this long, in seconds."""
+WRITE_BYTES_PER_S_MIN: Final = 16 * 1024
+"""That time grows by a second for so many bytes of a message: it includes the transfer."""
 _STREAM: Final = "orb-stream"
 _HANDLERS: Final = {
     (True, True): grpc.stream_stream_rpc_method_handler,
@@ -305,7 +307,8 @@ def _reports(messages: Iterable[types_pb2.Report], path: str) -> list[Report]:
 
 
 async def _write(context: Context, message: pb.ServerMessage | bytes, patience: int = 1) -> None:
-    within_s = WRITE_WITHIN_S * patience
+    size = len(message) if isinstance(message, bytes) else message.ByteSize()
+    within_s = WRITE_WITHIN_S * patience + size // WRITE_BYTES_PER_S_MIN
     try:
         async with asyncio.timeout(within_s):
             await context.write(message)

@@ -83,6 +83,21 @@ def test_a_new_session_asks_anew_and_so_does_who_waited_too_long() -> None:
     with_bench(story)
 
 
+def test_a_task_does_not_ask_again_while_its_contents_arrive() -> None:
+    async def story(bench: Bench) -> None:
+        fetch = await bench.wait_for(ONE, TWO)
+        bench.contents.questions()
+        bench.contents.take([b"one"])
+        asked = []
+        for _ in range(2):
+            await asyncio.sleep(ASK_AGAIN_SECONDS + 0.1)
+            asked.append(bench.contents.questions())
+        assert asked == [[], [TWO]]
+        fetch.cancel()
+
+    with_bench(story)
+
+
 def test_what_is_not_what_its_digest_says_is_for_nobody() -> None:
     async def story(bench: Bench) -> None:
         fetch = await bench.wait_for(ONE)

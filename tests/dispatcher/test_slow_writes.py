@@ -8,8 +8,10 @@ from unittest.mock import Mock
 
 import pytest
 
-from controlplane.dispatcher.service import _SessionStream
+from controlplane.dispatcher.service import _SessionStream, _write
+from orb.errors import Unavailable
 from orb.routes import Seen
+from orb.v1 import agent_pb2 as pb
 from tests.dispatcher.test_dispatcher import Scene
 from tests.factories import a_node, a_state_with
 from tests.virtual_time import run
@@ -70,6 +72,15 @@ def test_the_time_of_proxies_begins_when_the_leader_has_sent_the_routes():
     run(proxies.get_new_routes())
     assert max(proxies.got.values()) == pytest.approx(15)
     assert proxies.late == {"n0": pytest.approx(25, abs=1)}
+
+
+@pytest.mark.parametrize("is_serialized", [False, True])
+def test_a_large_message_gets_time_for_its_transfer(is_serialized):
+    large = pb.ServerMessage(contents=pb.Contents(contents=[bytes(500 * 1024)]))
+    message = large.SerializeToString() if is_serialized else large
+    run(_write(Mock(write=lambda _: asyncio.sleep(40)), message))
+    with pytest.raises(Unavailable, match="the agent took no message for 41 s"):
+        run(_write(Mock(write=lambda _: asyncio.sleep(42)), message))
 
 
 def test_a_waiting_session_does_not_keep_its_last_message():
