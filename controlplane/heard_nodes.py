@@ -11,10 +11,11 @@ HEARTBEATS_MAX: Final = 25_000
 
 
 class HeardNodes:
-    """The sources of `View.heard` and `View.arrived_at`."""
+    """The sources of `View.heard`, `View.receiving_at` and `View.arrived_at`."""
 
     def __init__(self, state: State) -> None:
         self.at: dict[NodeName, Millis] = {}
+        self.receiving_at: dict[NodeName, Millis] = {}
         self.arrived_at = Millis(0)
         self._state = state
 
@@ -28,6 +29,7 @@ class HeardNodes:
         self.at[node] = now
         if len(self.at) > HEARTBEATS_MAX:
             self.at = {name: at for name, at in self.at.items() if name in nodes}
+            self.receiving_at.clear()
 
     def leave_out(self, gap_ms: int, now: Millis) -> None:
         """Do not count the last *gap_ms* as silence."""
@@ -39,4 +41,5 @@ class HeardNodes:
     def clear(self) -> None:
         """Forget all heartbeats."""
         self.at.clear()
+        self.receiving_at.clear()
         self.arrived_at = Millis(0)

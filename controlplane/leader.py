@@ -109,6 +109,7 @@ class Leader:
         return View(
             state=self._state,
             heard=self._heard.at,
+            receiving_at=self._heard.receiving_at,
             arrived_at=self._heard.arrived_at,
             patience=self.pace.patience,
             reached=self.reached(),
@@ -136,6 +137,10 @@ class Leader:
     def heard(self, node: NodeName, now: Millis) -> None:
         """Record a heartbeat of a node."""
         self._heard.note(node, now, is_slowed=self.pace.patience > 1)
+
+    def receiving(self, node: NodeName, now: Millis) -> None:
+        """Record that the assignments of a node are still on their way."""
+        self._heard.receiving_at[node] = now
 
     def measured(
         self, traffic: Sequence[Traffic], now: Millis, node: NodeName = NodeName("")

@@ -207,6 +207,11 @@ class Dispatcher:
                 shut_in=usage.shut_in[:UNCONNECTED_MAX],
             )
 
+    def receiving(self, session: Session, version: int) -> None:
+        """Large messages may be on their way to an agent that has assignments of that version."""
+        if session.lacks_assignments(self.state, version):
+            self._leader.receiving(session.node, self._clock.now())
+
     def facts(self, session: Session, facts: NodeFacts) -> None:
         """Process the facts about the agent's machine; propose them if the state has others."""
         session.facts = facts

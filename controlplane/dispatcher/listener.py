@@ -21,6 +21,10 @@ class Listener(Protocol):
         """A node has sent a heartbeat."""
         ...
 
+    def receiving(self, node: NodeName, now: Millis) -> None:
+        """The assignments of a node are still on their way, with or behind much data."""
+        ...
+
     def measured(self, traffic: Sequence[Counts], now: Millis, node: NodeName) -> None:
         """The proxy of a node has counted these requests since its last report."""
         ...

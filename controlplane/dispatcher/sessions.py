@@ -120,6 +120,10 @@ class Session:
         """Whether the node's assignments have changed since they were last compared."""
         return state.assigned_at.get(self.node, 0) > self._looked_at
 
+    def lacks_assignments(self, state: State, version: int) -> bool:
+        """Whether an agent with assignments of that version has yet to receive some."""
+        return version != self._version or self.is_behind(state)
+
     def has_only_told(self, version: int, tasks: int) -> bool:
         """Whether an agent with assignments of that version and so many tasks has no others."""
         return self._told is not None and version == self._version and tasks <= len(self._told)

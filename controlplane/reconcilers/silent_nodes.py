@@ -48,6 +48,8 @@ UNACKNOWLEDGED_AFTER_MS: Final = Millis(10_000)
 """How long a node that answers may leave an assignment unacknowledged."""
 UNACKNOWLEDGED_PER_TASK_MS: Final = 5
 """The extra time for each task that waits with it: when thousands start, reports queue."""
+RECEIVING_MS_MAX: Final = Millis(300_000)
+"""The longest extra time for an assignment that is on its way over a slow link."""
 
 assert BRAKE_AFTER_MS > HEARTBEAT_EVERY_MS  # noqa: S101 - one late heartbeat is no silence
 
@@ -227,7 +229,8 @@ def _unacknowledged(survey: Survey) -> Iterator[LoseTasks]:
 def _asked_since(survey: Survey, task: Task, node: Node) -> Millis:
     """Since when this node could have answered this leader."""
     view = survey.view
-    return max(task.since, view.leading_since, view.arrived_at, node.status_since)
+    since = max(task.since, view.leading_since, view.arrived_at, node.status_since)
+    return Millis(max(since, min(view.receiving_at.get(node.name, 0), since + RECEIVING_MS_MAX)))
 
 
 def stand_ins(survey: Survey) -> Iterator[CreateTasks]:

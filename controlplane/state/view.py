@@ -115,6 +115,8 @@ class View:
     state: State
     heard: Mapping[NodeName, Millis] = field(default_factory=dict)
     """The time of each node's last heartbeat, since this server leads."""
+    receiving_at: Mapping[NodeName, Millis] = field(default_factory=dict)
+    """When the assignments of a node were last on their way, with or behind much data."""
     arrived_at: Millis = Millis(0)
     """When a slowed leader last heard a ready node for the first time. Until then, silent nodes
     may have waited for their turn."""

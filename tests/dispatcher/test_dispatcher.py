@@ -56,6 +56,11 @@ class Ears:
     signs: list[tuple[NodeName, Millis]]
     counted: list[Counts]
     pace: Pace = field(default_factory=Pace)
+    receivers: list[NodeName] = field(default_factory=list)
+
+    def receiving(self, node: NodeName, now: Millis) -> None:
+        del now
+        self.receivers.append(node)
 
     def heard(self, node: NodeName, now: Millis) -> None:
         self.signs.append((node, now))

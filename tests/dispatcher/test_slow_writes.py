@@ -4,7 +4,7 @@ import asyncio
 import sys
 from dataclasses import replace
 from functools import partial
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -81,6 +81,27 @@ def test_a_large_message_gets_time_for_its_transfer(is_serialized):
     run(_write(Mock(write=lambda _: asyncio.sleep(40)), message))
     with pytest.raises(Unavailable, match="the agent took no message for 41 s"):
         run(_write(Mock(write=lambda _: asyncio.sleep(42)), message))
+
+
+@pytest.mark.parametrize(
+    ("size", "after_s", "version", "receivers"),
+    [(500_000, 29, 0, ["n1"]), (500_000, 31, 0, []), (500_000, 1, 1, []), (9_000, 0, 0, [])],
+)
+def test_the_leader_learns_of_assignments_behind_large_messages(size, after_s, version, receivers):
+    async def heartbeats():
+        await asyncio.sleep(after_s)
+        yield pb.AgentMessage(heartbeat=pb.Heartbeat(version=version))
+
+    async def story():
+        dispatcher = Scene(a_state_with(node := a_node("n1"))).dispatcher
+        session = await dispatcher.enter(node.facts, [], "")
+        session.command(pb.ServerMessage(contents=pb.Contents(contents=[bytes(size)])))
+        stream = _SessionStream(dispatcher, session)
+        await stream._send_news(AsyncMock())
+        await stream.listen(heartbeats(), [])
+        return dispatcher._leader.receivers
+
+    assert run(story()) == receivers
 
 
 def test_a_waiting_session_does_not_keep_its_last_message():

@@ -1,3 +1,5 @@
+from dataclasses import replace
+
 from controlplane.reconcilers.silent_nodes import losses
 from controlplane.reconcilers.survey import look
 from controlplane.state.commands import LoseTasks, Single
@@ -45,6 +47,26 @@ def test_an_assignment_that_nobody_takes_is_lost_after_ten_seconds() -> None:
     )
     why = "node n1 did not take it within 10 s"
     assert lost(state) == [LoseTasks(tasks=(TaskId(1),), reason=why)]
+
+
+def test_the_time_for_an_assignment_begins_when_it_has_arrived_or_after_five_minutes() -> None:
+    state = a_state_with(
+        a_service(replicas=2),
+        a_node("n1"),
+        assigned(1, "web/1", "n1", LATER - 311_000),
+        assigned(2, "web/2", "n1", LATER - 309_000),
+    )
+    long_ago = Millis(LATER - 400_000)
+    state.nodes = {name: replace(one, status_since=long_ago) for name, one in state.nodes.items()}
+    found = [
+        list(losses(look(View(state=state, receiving_at=dict.fromkeys(state.nodes, at)), LATER)))
+        for at in (Millis(LATER - 9_000), Millis(LATER - 11_000))
+    ]
+    why = "node n1 did not take it within 10 s"
+    assert found == [
+        [LoseTasks(tasks=(TaskId(1),), reason=why)],
+        [LoseTasks(tasks=(TaskId(1), TaskId(2)), reason=why)],
+    ]
 
 
 def test_an_assignment_is_not_held_against_a_node_that_cannot_have_answered_this_leader() -> None:
