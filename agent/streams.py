@@ -37,7 +37,10 @@ STREAMS: Final = frozenset(
 SEARCHES_MAX: Final = 4
 """Concurrent searches of one node, each of which may use a core; a further one is refused."""
 REFUSED_SEARCH: Final = f"{SEARCHES_MAX} searches run on this node already; try again later"
-REFUSAL: Final = "the node serves too many streams; end some `orbctl logs` or `orbctl exec`"
+REFUSAL: Final = (
+    f"the node serves too many streams; `orbctl logs` reads at most {STREAMS_MAX} of its tasks at "
+    "once: name one service or replica, or end other `orbctl logs` or `orbctl exec`"
+)
 
 Out = TypeVar("Out", bound=Message)
 In = TypeVar("In", bound=Message)
