@@ -10,8 +10,12 @@ import os
 import select
 import signal
 import socket
+from typing import Final
 
 from agent.runtime.containers import shells
+
+GROUPS_MAX: Final = 4
+"""The process groups of one command that die with the agent; further ones run on."""
 
 
 def must_end(pid: int) -> bool:
@@ -42,26 +46,32 @@ def _awaits_input(pid: int) -> bool:
 
 
 class DeadMansSwitch:
-    """Has the kernel kill a process group if the agent dies: whichever of two connected sockets is
+    """Has the kernel kill process groups if the agent dies: whichever of two connected sockets is
     closed first, the other one signals its owner."""
 
     def __init__(self, connection: int) -> None:
-        """The descriptor *connection* stays open until the signal is sent. Raises OSError."""
-        self._ends = socket.socketpair()
-        with contextlib.suppress(OSError):
-            socket.send_fds(self._ends[0], [b"."], [connection])
-        for end in self._ends:
-            fcntl.fcntl(end, fcntl.F_SETSIG, signal.SIGKILL)
-            fcntl.fcntl(end, fcntl.F_SETFL, os.O_ASYNC)
+        """The descriptor *connection* stays open until all signals are sent. Raises OSError."""
+        self._pairs = [socket.socketpair() for _ in range(GROUPS_MAX)]
+        for pair in self._pairs:
+            with contextlib.suppress(OSError):
+                socket.send_fds(pair[0], [b"."], [connection])
+            for end in pair:
+                fcntl.fcntl(end, fcntl.F_SETSIG, signal.SIGKILL)
+                fcntl.fcntl(end, fcntl.F_SETFL, os.O_ASYNC)
 
     def aim(self, group: int) -> None:
-        """Choose the process group; 0 for none."""
-        for end in self._ends:
-            with contextlib.suppress(ProcessLookupError):
-                fcntl.fcntl(end, fcntl.F_SETOWN, -group)
+        """Choose the process group, and with it those below its leader; 0 for none."""
+        below = shells.groups_below(group)[: GROUPS_MAX - 1] if group else []
+        groups = iter([group, *(one for one in below if not shells.has_job_in_group(one))])
+        for pair in self._pairs:
+            owner = -next(groups, 0)
+            for end in pair:
+                with contextlib.suppress(ProcessLookupError):
+                    fcntl.fcntl(end, fcntl.F_SETOWN, owner)
 
     def close(self) -> None:
         """Remove it without a signal."""
         self.aim(0)
-        for end in self._ends:
-            end.close()
+        for pair in self._pairs:
+            for end in pair:
+                end.close()

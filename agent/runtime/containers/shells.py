@@ -86,6 +86,17 @@ def has_job_in_group(leader: int) -> bool:
     return False
 
 
+def groups_below(pid: int) -> list[int]:
+    """The process groups that descendants lead, as with `su -c` or `timeout`."""
+    family, groups = _children(pid), []
+    for member in family:
+        family.extend(_children(member))
+        with contextlib.suppress(OSError):
+            if os.getpgid(member) == member:
+                groups.append(member)
+    return groups
+
+
 def kill_family(pid: int) -> None:
     """Kill a process and its descendants."""
     for member in reversed(_suspend_family(pid)):
