@@ -6,12 +6,15 @@ difference.
 """
 
 import errno
+import os
 import re
 import socket
 from collections.abc import Iterator
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from pathlib import Path
 from typing import Final
+
+from agent.runtime.base import RuntimeFailure
 
 LISTENERS_SHOWN_MAX: Final = 5
 _ESTABLISHED: Final = "01"
@@ -24,6 +27,14 @@ _FULL: Final = frozenset(
     {errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM, errno.EADDRINUSE}
 )
 """Errors because of too many open files or sockets."""
+
+
+def why_unconnected(error: OSError) -> str:
+    """Why a port took no connection. Raises RuntimeFailure(temporary=True) if the agent is why."""
+    why = os.strerror(error.errno) if error.errno else str(error)
+    if error.errno in _FULL:
+        raise RuntimeFailure(f"the agent cannot open a connection: {why}", temporary=True)
+    return why
 
 
 def has_connections(network: Path, port: int) -> bool:

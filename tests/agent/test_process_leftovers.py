@@ -1,16 +1,21 @@
 """What processes and their commands leave behind, and what must stay."""
 
 import asyncio
+import contextlib
+import gc
 import os
 import resource
 import subprocess
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.cgroups import Cgroups
+from agent.runtime.containers.streams import tcp_answers
+from agent.runtime.processes.folder import Folder
 from agent.runtime.processes.runtime import ProcessRuntime
 from agent.runtime.processes.terminal import run_in_terminal, run_piped
 from orb.ids import Millis
@@ -19,9 +24,11 @@ from tests.agent.test_process_runtime import (
     OWNER,
     ROOT,
     TASK,
+    ended,
     shell,
     until,
     until_gone,
+    waits_for,
     with_runtime,
 )
 
@@ -54,6 +61,18 @@ def below(folder: Path) -> list[str]:
 
 def descriptors() -> int:
     return len(list(Path("/proc/self/fd").iterdir()))
+
+
+@contextlib.contextmanager
+def free_descriptors(count: int) -> Iterator[None]:
+    gc.collect()
+    limits, first_free = resource.getrlimit(resource.RLIMIT_NOFILE), os.dup(0)
+    os.close(first_free)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (first_free + count, limits[1]))
+    try:
+        yield
+    finally:
+        resource.setrlimit(resource.RLIMIT_NOFILE, limits)
 
 
 def remove_after(script: str, folder: Path, *before: str) -> None:
@@ -106,14 +125,8 @@ def test_an_agent_without_descriptors_does_not_blame_its_tasks(
 ) -> None:
     async def story(runtime: ProcessRuntime) -> None:
         await runtime.start(shell("sleep 60", ports=(Port(target=80),)))
-        limits, first_free = resource.getrlimit(resource.RLIMIT_NOFILE), os.dup(0)
-        os.close(first_free)
-        resource.setrlimit(resource.RLIMIT_NOFILE, (first_free + free, limits[1]))
-        try:
-            with pytest.raises(RuntimeFailure) as failure:
-                await runtime.probe(TASK, test, Millis(10_000))
-        finally:
-            resource.setrlimit(resource.RLIMIT_NOFILE, limits)
+        with pytest.raises(RuntimeFailure) as failure, free_descriptors(free):
+            await runtime.probe(TASK, test, Millis(10_000))
         assert failure.value.temporary
 
     with_runtime(tmp_path, story)
@@ -184,3 +197,87 @@ async def test_a_command_gets_all_of_its_input_and_the_end(size: int) -> None:
     await command.close()
 
     assert answer == (0, f"{size}\n".encode())
+
+
+@pytest.mark.parametrize("wrapper", ["setsid --wait", "timeout 60"])
+async def test_children_in_other_groups_die_with_the_agent(tmp_path: Path, wrapper: str) -> None:
+    agent = """
+import asyncio, os, signal, sys
+from agent.runtime.processes.terminal import run_piped
+async def main():
+    command = await run_piped(sys.argv[1:], stdin=True)
+    os.write(1, (await anext(command.output()))[1])
+    await command.write(b"row")
+    os.kill(os.getpid(), signal.SIGKILL)
+asyncio.run(main())
+"""
+    restore = (*SHELL, RESTORE.removeprefix("read line; "), str(tmp_path))
+    words = (sys.executable, "-c", agent, *SHELL, f'{wrapper} "$@"; true', "sh", *restore)
+    _, pid = await (await run_piped(words, stdin=False)).answer(60, 100)
+    await until_gone(int(pid))
+
+    assert below(tmp_path) == []
+
+
+def test_input_that_is_abandoned_is_no_error() -> None:
+    agent = """
+import asyncio, gc
+from agent.runtime.processes.terminal import run_piped
+async def main():
+    command = await run_piped(("sleep", "60"), stdin=True)
+    writing = asyncio.ensure_future(command.write(bytes(3_000_000)))
+    await asyncio.sleep(0)
+    writing.cancel()
+    await command.close()
+asyncio.run(main())
+gc.collect()
+"""
+    done = subprocess.run([sys.executable, "-c", agent], capture_output=True, check=True)
+
+    assert done.stderr == b""
+
+
+async def test_an_agent_without_descriptors_does_not_blame_the_port_of_a_container() -> None:
+    async with await asyncio.start_server(lambda _, to: to.close(), "127.0.0.1", 0) as server:
+        port = server.sockets[0].getsockname()[1]
+        with pytest.raises(RuntimeFailure) as failure, free_descriptors(0):
+            await tcp_answers(["127.0.0.1"], port, Millis(10_000))
+
+    why = "the agent cannot open a connection: Too many open files"
+    assert (str(failure.value), failure.value.temporary) == (why, True)
+
+
+def test_a_supervisor_that_cannot_be_looked_at_has_not_ended(tmp_path: Path) -> None:
+    async def story(runtime: ProcessRuntime) -> None:
+        await runtime.start(shell("sleep 60"))
+        before = descriptors()
+        with pytest.raises(OSError, match="Too many open files"), free_descriptors(1):
+            Folder(tmp_path / "tasks" / "1").open_supervisor()
+        assert descriptors() <= before
+
+    with_runtime(tmp_path, story)
+
+
+@pytest.mark.skipif(not ROOT, reason="only root mounts")
+def test_no_subfolder_is_deleted_while_the_mounts_are_unknown(tmp_path: Path) -> None:
+    script = "mkdir -p v 1/work && touch v/rows && mount --bind v 1/work"
+    remove_after(f"{script} && mount -t tmpfs none /proc", tmp_path, "unshare", "--mount")
+
+    assert below(tmp_path) == ["1", "1/work", "v", "v/rows"]
+
+
+@pytest.mark.parametrize(
+    ("trap", "grace_ms", "end"),
+    [("echo saved; exit", 50_000, (143, ["up", "saved"])), ("", 200, (137, ["up"]))],
+)
+def test_the_program_of_a_shell_gets_the_stop_signal_and_the_grace_period(
+    tmp_path: Path, trap: str, grace_ms: int, end: tuple[int, list[str]]
+) -> None:
+    async def story(runtime: ProcessRuntime) -> None:
+        program = f"trap '{trap}' TERM; mkfifo f; exec 3<>f; echo up; read line <&3"
+        await runtime.start(shell(f'sh -c "{program}"; echo next'))
+        await waits_for("up", runtime)
+        await runtime.stop(TASK, "SIGTERM", Millis(grace_ms))
+        assert ((await ended(runtime)).exit_code, await waits_for("up", runtime)) == end
+
+    with_runtime(tmp_path, story)

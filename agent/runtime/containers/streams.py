@@ -13,6 +13,7 @@ from typing import Final
 import docker.errors
 
 from agent.runtime.base import RuntimeFailure
+from agent.runtime.connections import why_unconnected
 from agent.runtime.containers import cut_input, shells
 from agent.runtime.containers.cut_output import CUT, REST_BYTES_MAX, Stalls
 from agent.runtime.containers.engine import Engine, closing, frames
@@ -390,7 +391,6 @@ async def tcp_answers(addresses: Sequence[str], port: int, timeout_ms: Millis) -
     except TimeoutError:
         return False, f"no connection to port {port} within {timeout_ms} ms"
     except OSError as error:
-        why = os.strerror(error.errno) if error.errno else error
-        return False, f"no connection to port {port}: {why}"
+        return False, f"no connection to port {port}: {why_unconnected(error)}"
     writer.close()
     return True, f"port {port} accepts connections"

@@ -268,9 +268,11 @@ def _open(state: State, pid: int, start: int) -> int | None:
     except ProcessLookupError:
         return None
     # Compare after opening: only then is it certain that the PID was not reused.
-    if start_time(pid) == start:
-        return descriptor
-    os.close(descriptor)
+    with contextlib.ExitStack() as unless_returned:
+        unless_returned.callback(os.close, descriptor)
+        if start_time(pid) == start:
+            unless_returned.pop_all()
+            return descriptor
     return None
 
 

@@ -18,10 +18,11 @@ def remove_folder(folder: Path) -> None:
         for path in sorted(folder.iterdir(), reverse=True):  # a plan without a record would start
             with contextlib.suppress(OSError):
                 path.unlink()
-    inside = f"{folder.resolve()}/"
-    if mounts := [
-        one.point for one in mount_entries(mount_table()) if one.point.startswith(inside)
-    ]:
+    inside, table = f"{folder.resolve()}/", mount_table()
+    if not table:
+        log.warning("the folder of a removed task stays: its mounts are unknown", folder=folder)
+        return
+    if mounts := [one.point for one in mount_entries(table) if one.point.startswith(inside)]:
         log.warning(
             "the folder of a removed task stays, because something is mounted in it",
             mounts=mounts,

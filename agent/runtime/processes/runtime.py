@@ -27,7 +27,7 @@ from agent.runtime.base import (
     without_room,
 )
 from agent.runtime.cgroups import Cgroups
-from agent.runtime.connections import has_connections
+from agent.runtime.connections import has_connections, why_unconnected
 from agent.runtime.names import NO_ADDRESSES, Addresses
 from agent.runtime.placeholders import with_placeholders
 from agent.runtime.probe_answers import cause_in
@@ -359,8 +359,7 @@ class ProcessRuntime:
                 return True, f"port {port} accepts no connection: its server is busy with others"
             return False, f"port {port} (PORT={host}) does not answer within {seconds:g} s"
         except OSError as error:
-            why = os.strerror(error.errno) if error.errno else str(error)
-            return False, f"port {port} (PORT={host}) does not answer: {why}"
+            return False, f"port {port} (PORT={host}) does not answer: {why_unconnected(error)}"
         writer.close()
         return True, ""
 

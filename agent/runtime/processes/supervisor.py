@@ -106,6 +106,9 @@ class Supervisor:
 
     def __init__(self, task: Task) -> None:
         self.task, self.pid = task, 0
+        self.forwarded: set[int] = set()
+        self.fatal = 0
+        """The forwarded signal that has killed the command, while its group runs on."""
         me = os.getpid()
         self.state: dict[str, str | int | bool] = {"boot": boot(), "supervisor": me}
         self.state["supervisor_start"] = start_time(me)
@@ -188,8 +191,11 @@ class Supervisor:
         for number in signals:
             if number == KILL_SIGNAL:
                 self.kill_all()
+                if self.fatal:
+                    self.conclude(signal.SIGKILL)
             elif number != signal.SIGCHLD:
-                send(-self.pid, number)
+                self.forwarded.add(number)
+                send(self.pid if self.fatal else -self.pid, number)
         if self.reap():
             end = time.monotonic() + DRAIN_SECONDS
             while self.kill_all() and time.monotonic() < end:
@@ -199,15 +205,20 @@ class Supervisor:
         """Reap ended processes. Returns whether the command has ended."""
         try:
             while (found := os.waitpid(-1, os.WNOHANG)) != (0, 0):
-                if found[0] == self.pid:
+                if found[0] == self.pid and os.WTERMSIG(found[1]) in self.forwarded:
+                    self.fatal = os.WTERMSIG(found[1])
+                    send(self.pid, self.fatal)  # a shell does not tell its program
+                elif found[0] == self.pid:
                     self.conclude(found[1])
         except ChildProcessError:
             pass
+        if self.fatal and not send(self.pid, 0):
+            self.conclude(self.fatal)
         return "exit_code" in self.state
 
     def conclude(self, status: int) -> None:
         """Record the command's end."""
-        code = os.waitstatus_to_exitcode(status)
+        code, self.fatal = os.waitstatus_to_exitcode(status), 0
         self.state.update(
             exit_code=128 - code if code < 0 else code,
             finished_at=now(),
@@ -325,12 +336,13 @@ def quiet() -> None:
         os.dup2(nothing, descriptor)
 
 
-def send(group: int, number: int) -> None:
-    """Signal a process group, or one process if the number is negative; no error if it is gone."""
+def send(group: int, number: int) -> bool:
+    """Signal a process group, or one process if the number is negative; False if it is gone."""
     try:
         os.kill(-group, number)
     except (ProcessLookupError, PermissionError):
-        pass
+        return False
+    return True
 
 
 def children() -> Iterator[int]:
@@ -352,7 +364,7 @@ def stat(pid: int) -> list[str]:
     try:
         with open(f"/proc/{pid}/stat", encoding="utf-8", errors="replace") as file:
             return file.read().rpartition(")")[2].split()
-    except OSError:
+    except (FileNotFoundError, ProcessLookupError, PermissionError):  # others do not mean its end
         return []
 
 

@@ -37,6 +37,10 @@ class _Pipes(asyncio.subprocess.SubprocessStreamProtocol):
         if self.is_wanted:
             super().pipe_data_received(fd, data)
 
+    def pipe_connection_lost(self, fd: int, exc: Exception | None) -> None:
+        """A command need not read all of its input; asyncio would log that as an error."""
+        super().pipe_connection_lost(fd, exc if fd else None)
+
 
 async def run_piped(
     command: Sequence[str], *, stdin: bool, environment: Mapping[str, str] | None = None
