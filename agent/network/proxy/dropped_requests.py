@@ -18,6 +18,7 @@ core.register_action("dropped", { "tcp-res" }, function(txn)
       body = "The service has given no valid answer.\\n",
     })
   end
+  return act.CONTINUE
 end, 0)
 """
 """The task is not to blame if the client has left: a service on demand then closes both sides."""

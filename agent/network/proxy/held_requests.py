@@ -66,18 +66,29 @@ RETRY_AFTER_SECONDS: Final = 10
 FULL_BYTES: Final = 88 * 1024
 """At this size HAProxy's buffer may be full, as during an upload; it then reads no more."""
 
+SETTLE_MS: Final = 5
+
 HAS_CLOSED: Final = f"""
 core.register_fetches("has_closed", function(txn)
   return not txn.req:may_recv() and txn.f:req_len() < {FULL_BYTES}
 end)
 
 core.register_action("settle", {{ "tcp-req" }}, function(txn)
-  if txn.req:may_recv() then
-    core.msleep(5)
+  local at = math.floor(now() * 1000)
+  local since = txn:get_var("txn.settles") or at
+  if not txn.req:may_recv() or math.abs(at - since) >= {SETTLE_MS} then
+    return act.CONTINUE
   end
+  txn:set_var("txn.settles", since)
+  act.wake_time(since + {SETTLE_MS} - at)
+  return act.YIELD
 end, 0)
 """
-"""Whether a client has closed its sending side; and a short wait in which it may do so."""
+"""Whether a client has closed its sending side; and a short wait in which it may do so.
+
+HAProxy 2.6 reads its clock again after `core.msleep`, and a TCP rule then forgets a wake-up time
+that has passed. That does not happen with `act.YIELD`, which calls the action anew. All actions
+must return a code: otherwise HAProxy may take that of the previous one."""
 
 
 def program(limits: Limits) -> Listed:
@@ -139,9 +150,11 @@ end
 
 core.register_action("hold", {{ "http-req", "tcp-req" }}, function(txn, key)
   wait(txn, key, {limits.seconds}, true)
+  return act.CONTINUE
 end, 1)
 core.register_action("wait", {{ "http-req", "tcp-req" }}, function(txn, key)
   wait(txn, key, {limits.brief_seconds}, false)
+  return act.CONTINUE
 end, 1)
 """
 

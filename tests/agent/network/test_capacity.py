@@ -208,3 +208,30 @@ def test_a_burst_of_half_closed_requests_does_not_block_the_proxy(tmp_path: Path
 
     with ExitStack() as stack:
         with_bench(tmp_path, story)
+
+
+@pytest.mark.slow
+@needs_haproxy
+def test_a_proxy_that_stalls_forgets_no_request_to_a_service_on_demand(tmp_path: Path) -> None:
+    def stall(worker: int) -> None:
+        os.kill(worker, signal.SIGSTOP)
+        sum(range(1_000_000))  # some milliseconds
+        os.kill(worker, signal.SIGCONT)
+
+    async def story(bench: Bench) -> None:
+        listens = [Listen(target=80, published=bench.port)]
+        target = a_target(1, bench.target, address=HERE)
+        route = a_route("web", target, listens=listens, on_demand=True)
+        await bench.proxy.put(layout_of(a_table(route), Machine(addresses=(HERE,))))
+        await patiently(bench.answers)
+        (worker,), clients = await bench.workers(), list[socket.socket]()
+        place = (HERE, bench.port)
+        for _ in range(40):  # without `await`: the agent would restart a proxy that stops so often
+            for _ in range(10):
+                clients.append(stack.enter_context(socket.create_connection(place, 30)))
+                clients[-1].send(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n")
+            stall(worker)
+        assert {client.recv(12) for client in clients} == {b"HTTP/1.1 200"}
+
+    with ExitStack() as stack:
+        with_bench(tmp_path, story)

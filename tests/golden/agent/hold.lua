@@ -50,9 +50,11 @@ end
 
 core.register_action("hold", { "http-req", "tcp-req" }, function(txn, key)
   wait(txn, key, 300, true)
+  return act.CONTINUE
 end, 1)
 core.register_action("wait", { "http-req", "tcp-req" }, function(txn, key)
   wait(txn, key, 5, false)
+  return act.CONTINUE
 end, 1)
 
 core.register_fetches("has_closed", function(txn)
@@ -60,9 +62,14 @@ core.register_fetches("has_closed", function(txn)
 end)
 
 core.register_action("settle", { "tcp-req" }, function(txn)
-  if txn.req:may_recv() then
-    core.msleep(5)
+  local at = math.floor(now() * 1000)
+  local since = txn:get_var("txn.settles") or at
+  if not txn.req:may_recv() or math.abs(at - since) >= 5 then
+    return act.CONTINUE
   end
+  txn:set_var("txn.settles", since)
+  act.wake_time(since + 5 - at)
+  return act.YIELD
 end, 0)
 
 core.register_action("dropped", { "tcp-res" }, function(txn)
@@ -74,4 +81,5 @@ core.register_action("dropped", { "tcp-res" }, function(txn)
       body = "The service has given no valid answer.\n",
     })
   end
+  return act.CONTINUE
 end, 0)
