@@ -10,7 +10,7 @@ from typing import Final
 
 import grpc
 
-from controlplane.announcements import tell_status, warn_of_loopback
+from controlplane.announcements import tell_open_files, tell_status, warn_of_loopback
 from controlplane.api.changes import Changes, LeaderProposer
 from controlplane.api.history import Copies
 from controlplane.api.reading import Parts, Reading
@@ -226,6 +226,7 @@ class Server:
                         "lag": self._measure_lag(),
                         "watchdog": self._manager.feed_watchdog(self._clock),
                         "status": tell_status(self._config, self._log, self._manager),
+                        "open files": tell_open_files(self._clock),
                         "second cluster": stop_if_second(self._log, self._state),
                         "networks": agree_on_networks(
                             self._log, self._state, self._proposer, self._clock, self._config

@@ -1,5 +1,6 @@
 """How orb-server starts, and how it says that it cannot."""
 
+import fcntl
 import os
 import socket
 import subprocess
@@ -88,3 +89,26 @@ def test_systemd_shows_that_a_ready_server_still_waits(tmp_path: Path) -> None:
             finally:
                 run.kill()
     assert heard == {"READY=1", "STATUS=waits to be added: `orbctl server add`"}
+
+
+def test_a_server_starts_and_stops_while_nobody_reads_its_log(tmp_path: Path) -> None:
+    Authority.create("test").issue(Identity("server", "s1"), tmp_path / "certs")
+    command = [
+        *(sys.executable, "-m", "controlplane.main"),
+        *("--name=s1", f"--servers=s1=127.0.0.1:{free_port()}:{free_port()}"),
+        *(f"--certs={tmp_path / 'certs'}", f"--data={tmp_path / 'data'}", "--metrics-listen=off"),
+    ]
+    address, (reading, writing) = f"orb-test-{os.getpid()}", os.pipe()
+    os.write(writing, bytes(fcntl.fcntl(writing, fcntl.F_GETPIPE_SZ)))
+    environ = {**os.environ, "NOTIFY_SOCKET": f"@{address}"}
+    systemd = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+    with systemd, os.fdopen(reading), os.fdopen(writing, "w") as full:
+        systemd.bind(f"\0{address}")
+        systemd.settimeout(60)
+        with subprocess.Popen(command, env=environ, stderr=full) as run:
+            try:
+                assert b"READY=1" in iter(lambda: systemd.recv(1_000), b"")
+                run.terminate()
+                assert run.wait(60) == 0
+            finally:
+                run.kill()
