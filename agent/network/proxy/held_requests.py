@@ -93,7 +93,8 @@ must return a code: otherwise HAProxy may take that of the previous one."""
 
 def program(limits: Limits) -> Listed:
     """The Lua program, which also detects half-closed clients and dropped requests."""
-    return listed("hold", (_program(limits) + HAS_CLOSED + dropped_requests.ACTION).splitlines())
+    text = _program(limits) + _actions(limits) + HAS_CLOSED + dropped_requests.ACTION
+    return listed("hold", text.splitlines())
 
 
 def _program(limits: Limits) -> str:
@@ -147,7 +148,11 @@ local function wait(txn, key, seconds, is_called)
   end
   txn:set_var("txn.refused", "no task of it was ready within " .. seconds .. " s")
 end
+"""
 
+
+def _actions(limits: Limits) -> str:
+    return f"""
 core.register_action("hold", {{ "http-req", "tcp-req" }}, function(txn, key)
   wait(txn, key, {limits.seconds}, true)
   return act.CONTINUE
