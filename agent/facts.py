@@ -16,9 +16,9 @@ from typing import Final, NamedTuple
 import msgspec
 
 from agent.runtime.base import Runtime
-from agent.runtime.mount_table import MountEntry, mount_entries, mount_table
 from orb.ids import AppKey, NodeName
 from orb.logs import Logger
+from orb.mount_table import MountEntry, mount_entries, mount_table
 from orb.resources import Resources
 from orb.version import VERSION
 from orb.volumes import is_nameless

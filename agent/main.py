@@ -41,7 +41,6 @@ from agent.runtime.base import Runtime, RuntimeFailure
 from agent.runtime.containers.sent_signals import SentSignal
 from agent.runtime.firewall import Firewall
 from agent.runtime.former_volumes import FormerVolumes
-from agent.runtime.mount_table import mount_table
 from agent.runtime.processes.folder import check_not_copied, is_used_by_others
 from agent.runtime.task_files import memory_folder
 from agent.runtime_choice import chance, choose_runtime, cluster_of, owner_of, places_of
@@ -54,6 +53,7 @@ from orb.file_permissions import LOCK, keep_folder_private
 from orb.ids import NodeName
 from orb.lifecycle import Desired, TaskState
 from orb.logs import Logger
+from orb.mount_table import mount_table
 from orb.open_files import raise_limit
 from orb.systemd import ServiceManager
 from orb.tls import Credentials

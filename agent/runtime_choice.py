@@ -13,13 +13,13 @@ from agent.reporter import Reporter
 from agent.runtime.base import Runtime, RuntimeFailure, WrongEngine
 from agent.runtime.blocks import Blocks
 from agent.runtime.firewall import Firewall
-from agent.runtime.mount_table import mount_table
 from agent.runtime.needed_addresses import NeededAddresses
 from agent.runtime.task_files import Places, memory_folder
 from agent.runtime.task_ports import TaskPorts
 from orb.clock import Clock
 from orb.extras import check_extra
 from orb.logs import Logger
+from orb.mount_table import mount_table
 from orb.routes import CONTAINER_RANGES
 from orb.tls import Credentials, cluster_mark
 

@@ -13,7 +13,7 @@ from pathlib import Path
 from random import Random
 from typing import TYPE_CHECKING, Final
 
-from cli import devplan, engine
+from cli import dev_wipe, devplan, engine
 from cli.certificate_folder import authority_in, ensure, folder_of
 from cli.contexts import Context, all_contexts, current_name, remove, save, use
 from cli.dev_supervisor import END_WITHIN_S
@@ -212,6 +212,8 @@ def _is_healthy(plan: Plan, view: StatusView) -> bool:
 
 def stop(plan: Plan, *, keep_tasks: bool, wipe: bool, tell: Tell) -> None:
     """Stop all processes, then the remaining tasks; with *wipe*, delete the cluster."""
+    if wipe:
+        dev_wipe.check_nothing_mounted(plan.directory)
     running = running_in(plan.directory)
     alive = running.alive
     if running.supervisor and running.supervisor.is_running:
@@ -224,21 +226,10 @@ def stop(plan: Plan, *, keep_tasks: bool, wipe: bool, tell: Tell) -> None:
         tell(f"{count(removed, 'task')} of the cluster removed from this machine")
     if wipe:
         is_taken = _is_name_taken(plan)
-        _wipe(plan.directory)
+        dev_wipe.delete_files(plan.directory)
         if not is_taken:
             remove(plan.context)
         tell(f"deleted {plan.directory}" + ("" if is_taken else f" and the context {plan.context}"))
-
-
-def _wipe(directory: Path) -> None:
-    """Delete the cluster's files, and its folder unless it contains others."""
-    for each in [each for each in directory.iterdir() if devplan.is_own(each.name)]:
-        if each.is_dir() and not each.is_symlink():
-            shutil.rmtree(each)
-        else:
-            each.unlink()
-    if not any(directory.iterdir()):
-        directory.rmdir()
 
 
 def remove_tasks(plan: Plan, *, volumes: bool) -> int:

@@ -101,6 +101,7 @@ MOVED: Final = {
     "agent.runtime.listening": "agent.runtime.containers.open_ports",
     "agent.runtime.machine_files": "agent.runtime.task_files",
     "agent.runtime.memory_kills": "agent.runtime.containers.observed",
+    "agent.runtime.mount_table": "orb.mount_table",
     "agent.runtime.moving": "agent.runtime.containers.moving",
     "agent.runtime.network_names": "agent.runtime.containers.network_names",
     "agent.runtime.pcre": "agent.runtime.log_patterns",

@@ -8,9 +8,9 @@ from typing import Final, NamedTuple
 
 from agent.facts import meminfo
 from agent.metrics.kernel import read, traffic
-from agent.runtime.mount_table import MountEntry, mount_entries, mount_table
 from orb.clock import Clock
 from orb.metrics import UNKNOWN, DiskMetrics, NodeMetrics
+from orb.mount_table import MountEntry, mount_entries, mount_table
 
 SOME: Final = re.compile(r"some avg10=([0-9.]+)")
 VIRTUAL: Final = "/sys/devices/virtual/net"

@@ -13,11 +13,11 @@ from posixpath import normpath
 from shlex import quote
 from typing import Final
 
-from agent.runtime.mount_table import mount_entries
 from agent.runtime.personal_groups import group_is_only_owner
 from orb.contents import FileKind, Grant, memory_folders
 from orb.errors import InvalidInput
 from orb.ids import TaskId
+from orb.mount_table import mount_entries
 from orb.spec import Mount, MountKind
 from orb.trust import CLOCK_FILES
 

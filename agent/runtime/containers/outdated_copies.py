@@ -16,8 +16,8 @@ from agent.runtime.base import Running
 from agent.runtime.containers.anonymous_volumes import Container
 from agent.runtime.containers.volume_places import Volume, is_folder_of_ours, is_stored_by_engine
 from agent.runtime.lookups import Lookups
-from agent.runtime.mount_table import mount_entries, mount_table
 from orb.logs import Logger
+from orb.mount_table import mount_entries, mount_table
 from orb.volumes import VOLUMES_FOLDER
 
 WAIT_SECONDS_MAX: Final = 0.2

@@ -16,7 +16,7 @@ from agent.runtime.containers.engine import Engine, at_least
 from agent.runtime.containers.volume_options import LOCAL
 from agent.runtime.containers.volume_places import Volume
 from agent.runtime.lookups import Lookups
-from agent.runtime.mount_table import mount_entries, mount_table
+from orb.mount_table import mount_entries, mount_table
 from orb.volumes import is_on_one_node
 
 ALWAYS_LISTS: Final = "1.45"

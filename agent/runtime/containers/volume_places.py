@@ -21,9 +21,9 @@ from agent.runtime.containers.anonymous_volumes import Container
 from agent.runtime.containers.body import LABEL_OWNER
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.volume_folders import look_at
-from agent.runtime.mount_table import mount_entries, mount_table
 from agent.runtime.strict_paths import exists, is_dir
 from orb.logs import Logger
+from orb.mount_table import mount_entries, mount_table
 from orb.volumes import VOLUMES_FOLDER
 
 Volume = Mapping[str, Any]

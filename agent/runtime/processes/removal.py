@@ -5,8 +5,8 @@ import os
 import shutil
 from pathlib import Path
 
-from agent.runtime.mount_table import mount_entries, mount_table
 from orb.logs import Logger
+from orb.mount_table import mount_entries, mount_table
 
 log = Logger("processes")
 
