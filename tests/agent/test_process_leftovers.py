@@ -5,6 +5,7 @@ import contextlib
 import gc
 import os
 import resource
+import signal
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -270,14 +271,50 @@ def test_no_subfolder_is_deleted_while_the_mounts_are_unknown(tmp_path: Path) ->
     ("trap", "grace_ms", "end"),
     [("echo saved; exit", 50_000, (143, ["up", "saved"])), ("", 200, (137, ["up"]))],
 )
+@pytest.mark.parametrize("wrapper", ["", "setsid --wait", "flock lock setsid --wait"])
 def test_the_program_of_a_shell_gets_the_stop_signal_and_the_grace_period(
-    tmp_path: Path, trap: str, grace_ms: int, end: tuple[int, list[str]]
+    tmp_path: Path, wrapper: str, trap: str, grace_ms: int, end: tuple[int, list[str]]
 ) -> None:
     async def story(runtime: ProcessRuntime) -> None:
         program = f"trap '{trap}' TERM; mkfifo f; exec 3<>f; echo up; read line <&3"
-        await runtime.start(shell(f'sh -c "{program}"; echo next'))
+        await runtime.start(shell(f'{wrapper} sh -c "{program}"; echo next'))
         await waits_for("up", runtime)
         await runtime.stop(TASK, "SIGTERM", Millis(grace_ms))
         assert ((await ended(runtime)).exit_code, await waits_for("up", runtime)) == end
 
     with_runtime(tmp_path, story)
+
+
+def test_a_helper_does_not_keep_a_task_running_after_a_signal_from_outside(tmp_path: Path) -> None:
+    async def story(runtime: ProcessRuntime) -> None:
+        line = "nohup sh -c 'echo up; sleep 600' & wait"
+        await runtime.start(shell(line, stop_grace_period_ms=100))
+        await waits_for("up", runtime)
+        state = Folder(tmp_path / "tasks" / "1").state()
+        assert state is not None
+        os.kill(state.supervisor, signal.SIGHUP)
+        assert (await asyncio.wait_for(ended(runtime), 20)).exit_code == 137
+
+    with_runtime(tmp_path, story)
+
+
+@pytest.mark.parametrize("line", ["timeout 60 {} | {}", "{} | timeout 60 {}"])
+async def test_no_group_sees_another_one_die_with_the_agent(tmp_path: Path, line: str) -> None:
+    agents = """
+import asyncio, os, signal, sys
+from agent.runtime.processes.terminal import run_piped
+async def main():
+    command = await run_piped(sys.argv[1:], stdin=True)
+    os.write(1, (await anext(command.output()))[1])
+    await command.write(b"row")
+    os.kill(os.getpid(), signal.SIGKILL)
+for _ in range(40):  # it is a race
+    os.wait() if os.fork() else asyncio.run(main())
+"""
+    line = line.format("sh -c 'echo; exec cat'", "sh -c 'read x; echo $$; read x; : >$0/done' $0")
+    words = (sys.executable, "-c", agents, *SHELL, line, str(tmp_path))
+    _, pids = await (await run_piped(words, stdin=False)).answer(60, 1000)
+    for pid in pids.split():
+        await asyncio.wait_for(until_gone(int(pid)), 20)
+
+    assert (len(pids.split()), below(tmp_path)) == (40, [])

@@ -47,31 +47,39 @@ def _awaits_input(pid: int) -> bool:
 
 class DeadMansSwitch:
     """Has the kernel kill process groups if the agent dies: whichever of two connected sockets is
-    closed first, the other one signals its owner."""
+    closed first, the other one signals its owner. All are suspended before any is killed: one
+    may read from another."""
 
     def __init__(self, connection: int) -> None:
         """The descriptor *connection* stays open until all signals are sent. Raises OSError."""
-        self._pairs = [socket.socketpair() for _ in range(GROUPS_MAX)]
-        for pair in self._pairs:
-            with contextlib.suppress(OSError):
-                socket.send_fds(pair[0], [b"."], [connection])
-            for end in pair:
-                fcntl.fcntl(end, fcntl.F_SETSIG, signal.SIGKILL)
-                fcntl.fcntl(end, fcntl.F_SETFL, os.O_ASYNC)
+        killing = [_signalling(signal.SIGKILL, [connection]) for _ in range(GROUPS_MAX)]
+        held = [end.fileno() for pair in killing for end in pair]
+        self._ends = [(*pair, *_signalling(signal.SIGSTOP, held)) for pair in killing]
 
     def aim(self, group: int) -> None:
         """Choose the process group, and with it those below its leader; 0 for none."""
         below = shells.groups_below(group)[: GROUPS_MAX - 1] if group else []
         groups = iter([group, *(one for one in below if not shells.has_job_in_group(one))])
-        for pair in self._pairs:
+        for ends in self._ends:
             owner = -next(groups, 0)
-            for end in pair:
+            for end in ends:
                 with contextlib.suppress(ProcessLookupError):
                     fcntl.fcntl(end, fcntl.F_SETOWN, owner)
 
     def close(self) -> None:
         """Remove it without a signal."""
         self.aim(0)
-        for pair in self._pairs:
-            for end in pair:
+        for ends in self._ends:
+            for end in ends:
                 end.close()
+
+
+def _signalling(number: signal.Signals, held: list[int]) -> tuple[socket.socket, socket.socket]:
+    """Two sockets that keep the descriptors *held* open until they have sent the signal."""
+    pair = socket.socketpair()
+    with contextlib.suppress(OSError):
+        socket.send_fds(pair[0], [b"."], held)
+    for end in pair:
+        fcntl.fcntl(end, fcntl.F_SETSIG, number)
+        fcntl.fcntl(end, fcntl.F_SETFL, os.O_ASYNC)
+    return pair

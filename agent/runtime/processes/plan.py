@@ -58,6 +58,7 @@ class Task(TypedDict):
     user: User | None
     cgroups: list[str]
     folders: NotRequired[list[str]]
+    stop_grace_ms: NotRequired[int]
 
 
 class Plan(msgspec.Struct):

@@ -22,16 +22,17 @@ import time
 # Importing the real module costs a megabyte for each task.
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-    from io import FileIO
+    from collections.abc import Iterator
     from typing import NoReturn
 
     from agent.runtime.processes.plan import Task
 if TYPE_CHECKING or __package__:
     from agent.runtime.processes.entering import EXIT_CANNOT_RUN, become, prctl
+    from agent.runtime.processes.output_log import Lines, Log, now
 else:  # as a program it does not find the package
     sys.path.append(os.path.dirname(__file__))
     from entering import EXIT_CANNOT_RUN, become, prctl
+    from output_log import Lines, Log, now
 
 STARTED = "started"
 ALREADY = "already"
@@ -39,13 +40,9 @@ ALREADY = "already"
 NO_ROOM = "the disk has no room for its record"
 KILL_SIGNAL = signal.SIGRTMAX - 1
 """Tells the supervisor to kill the command and its descendants; others are forwarded."""
-LINE_BYTES_MAX = 1024 * 1024
-"""A longer line is truncated and ends with CUT."""
-CUT = b" [cut: the line is longer than 1 MiB]"
-OUTPUT_BYTES_MAX = 10 * 1024 * 1024
-"""At this size output.log becomes output.log.1, which replaces the previous one."""
 DRAIN_SECONDS = 1.0
 """How long output is still read after the command has ended."""
+ORPHANS_POLL_MS = 250
 EXIT_NOT_FOUND = 127
 TERMINAL_OPTION, OTHERWISE = "--terminal", "ORB_ENTER"
 
@@ -108,7 +105,11 @@ class Supervisor:
         self.task, self.pid = task, 0
         self.forwarded: set[int] = set()
         self.fatal = 0
-        """The forwarded signal that has killed the command, while its group runs on."""
+        """The forwarded signal that has killed the command, while its descendants run on."""
+        self.deadline = 0.0
+        """The end of their grace period: no agent ends it if the signal came from elsewhere."""
+        self.told: set[int] = set()
+        """Their process groups that have got that signal."""
         me = os.getpid()
         self.state: dict[str, str | int | bool] = {"boot": boot(), "supervisor": me}
         self.state["supervisor_start"] = start_time(me)
@@ -173,18 +174,15 @@ class Supervisor:
         waking = wake_on_signals()
         poll.register(waking, select.POLLIN)
         while "exit_code" not in self.state:
-            for descriptor, _ in poll.poll():
+            for descriptor, _ in poll.poll(ORPHANS_POLL_MS if self.fatal else None):
                 if descriptor == waking:
                     self.hear(os.read(waking, 4096))
                 else:
                     take(descriptor, output, log, poll)
+            if self.fatal and time.monotonic() > self.deadline:
+                self.hear(bytes([KILL_SIGNAL]))
         poll.unregister(waking)
-        end = time.monotonic() + DRAIN_SECONDS
-        while output and time.monotonic() < end:
-            for descriptor, _ in poll.poll(100):
-                take(descriptor, output, log, poll)
-        for lines in output.values():
-            log.write(lines.name, lines.add(b"", end=True))
+        drain(output, log, poll)
 
     def hear(self, signals: bytes) -> None:
         """Forward signals to the command only, as Docker does, and check whether it has ended."""
@@ -195,7 +193,8 @@ class Supervisor:
                     self.conclude(signal.SIGKILL)
             elif number != signal.SIGCHLD:
                 self.forwarded.add(number)
-                send(self.pid if self.fatal else -self.pid, number)
+                for target in groups_of_children() if self.fatal else [-self.pid]:
+                    send(target, number)
         if self.reap():
             end = time.monotonic() + DRAIN_SECONDS
             while self.kill_all() and time.monotonic() < end:
@@ -207,13 +206,16 @@ class Supervisor:
             while (found := os.waitpid(-1, os.WNOHANG)) != (0, 0):
                 if found[0] == self.pid and os.WTERMSIG(found[1]) in self.forwarded:
                     self.fatal = os.WTERMSIG(found[1])
-                    send(self.pid, self.fatal)  # a shell does not tell its program
+                    self.deadline = time.monotonic() + self.task.get("stop_grace_ms", 0) / 1000
                 elif found[0] == self.pid:
                     self.conclude(found[1])
         except ChildProcessError:
-            pass
-        if self.fatal and not send(self.pid, 0):
-            self.conclude(self.fatal)
+            if self.fatal:
+                self.conclude(self.fatal)
+        if self.fatal:  # a shell does not tell its programs
+            for group in groups_of_children() - self.told:
+                self.told.add(group)
+                send(group, self.fatal)
         return "exit_code" in self.state
 
     def conclude(self, status: int) -> None:
@@ -227,7 +229,8 @@ class Supervisor:
 
     def kill_all(self) -> bool:
         """Kill the command, its group and its orphans. Returns whether any were left."""
-        send(self.pid, signal.SIGKILL)
+        if not self.told:  # otherwise the group may be long gone, and its number reused
+            send(self.pid, signal.SIGKILL)
         left = list(children())
         for pid in left:
             send(pid, signal.SIGKILL)
@@ -253,54 +256,6 @@ def reserve_record() -> str:
     except OSError as error:
         return NO_ROOM if error.errno in {errno.ENOSPC, errno.EDQUOT} else str(error)
     return ""
-
-
-class Lines:
-    """Splits a stream into lines."""
-
-    def __init__(self, name: str) -> None:
-        self.name = name
-        self.held = bytearray()
-
-    def add(self, data: bytes, *, end: bool) -> list[bytes]:
-        """The lines that are now complete; at the end also the incomplete one."""
-        first, *others = data.split(b"\n")
-        if len(self.held) <= LINE_BYTES_MAX:  # the rest would be cut off anyway
-            self.held += first
-        lines = [self.held, *others[:-1]] if others else []
-        self.held = bytearray(others[-1]) if others else self.held
-        if end and self.held:
-            lines.append(self.held)
-        return [bytes(x[:LINE_BYTES_MAX]) + CUT * (len(x) > LINE_BYTES_MAX) for x in lines]
-
-
-class Log:
-    """Writes output.log: `milliseconds o|e text` in each line. A full disk loses lines only."""
-
-    file: FileIO | None = None
-    size = 0
-
-    def write(self, name: str, lines: Iterable[bytes]) -> None:
-        """Append lines of one stream."""
-        stamp = f"{now()} {name} ".encode()
-        data = b"".join(stamp + line + b"\n" for line in lines)
-        try:
-            file = self.file
-            if file is None or self.size + len(data) > OUTPUT_BYTES_MAX:
-                file = self.turn()
-            file.write(data)
-            self.size += len(data)
-        except OSError:
-            self.file = None
-
-    def turn(self) -> FileIO:
-        """Start a new file, and keep the previous one."""
-        if self.file is not None:
-            self.file.close()
-            os.replace("output.log", "output.log.1")
-        self.file = open("output.log", "ab", buffering=0)
-        self.size = os.fstat(self.file.fileno()).st_size
-        return self.file
 
 
 def wake_on_signals() -> int:
@@ -329,6 +284,16 @@ def take(descriptor: int, output: dict[int, Lines], log: Log, poll: select.poll)
         del output[descriptor]
 
 
+def drain(output: dict[int, Lines], log: Log, poll: select.poll) -> None:
+    """Write the rest of the output."""
+    end = time.monotonic() + DRAIN_SECONDS
+    while output and time.monotonic() < end:
+        for descriptor, _ in poll.poll(100):
+            take(descriptor, output, log, poll)
+    for lines in output.values():
+        log.write(lines.name, lines.add(b"", end=True))
+
+
 def quiet() -> None:
     """Close the streams to the agent, which it no longer reads."""
     nothing = os.open(os.devnull, os.O_RDWR)
@@ -336,13 +301,12 @@ def quiet() -> None:
         os.dup2(nothing, descriptor)
 
 
-def send(group: int, number: int) -> bool:
-    """Signal a process group, or one process if the number is negative; False if it is gone."""
+def send(group: int, number: int) -> None:
+    """Signal a process group, or one process if the number is negative; no error if it is gone."""
     try:
         os.kill(-group, number)
     except (ProcessLookupError, PermissionError):
-        return False
-    return True
+        pass
 
 
 def children() -> Iterator[int]:
@@ -351,6 +315,11 @@ def children() -> Iterator[int]:
     for name in os.listdir("/proc"):
         if name.isdigit() and stat(int(name))[1:2] == [me]:
             yield int(name)
+
+
+def groups_of_children() -> set[int]:
+    """The process groups of the child processes. A child keeps its number until it is reaped."""
+    return set(map(os.getpgid, children()))
 
 
 def start_time(pid: int) -> int:
@@ -384,11 +353,6 @@ def oom_kills(group: str) -> int:
         except (OSError, ValueError, IndexError):
             continue
     return 0
-
-
-def now() -> int:
-    """Milliseconds since the epoch."""
-    return time.time_ns() // 1_000_000
 
 
 if __name__ == "__main__":
