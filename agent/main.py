@@ -45,7 +45,7 @@ from agent.runtime.processes.folder import check_not_copied, is_used_by_others
 from agent.runtime.task_files import memory_folder
 from agent.runtime_choice import chance, choose_runtime, cluster_of, owner_of, places_of
 from agent.store import DiskStore, Store
-from orb import logs, telemetry
+from orb import log_output, logs, telemetry
 from orb.clock import Clock, SystemClock
 from orb.concurrency import run_until_first_ends
 from orb.errors import Conflict, InvalidInput, NotFound, OrbError
@@ -95,15 +95,15 @@ def main() -> None:
         sys.stderr.write(f"orb-agent: {error}\n")
         sys.exit(2 if isinstance(error, InvalidInput) else 1)
     # A thread may still wait for the engine. Do not wait for it; the tasks are unaffected.
-    sys.stdout.flush()
-    sys.stderr.flush()
+    for stream in filter(None, (sys.stdout, sys.stderr)):
+        stream.flush()
     os._exit(code)
 
 
 def _run(config: AgentConfig) -> int:
     raise_limit()
     Credentials.in_directory(config.certs).check()
-    with _only_one(config.data):
+    with log_output.in_background(config.log_level, config.log_format), _only_one(config.data):
         _check_folder(config)
         check_not_copied(config.data / "processes")
         tracing = telemetry.start("orb-agent", config.name, config.otlp_endpoint)

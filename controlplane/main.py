@@ -10,18 +10,17 @@ import sys
 from collections.abc import Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Final, TextIO, cast
+from typing import Final
 
 os.environ.setdefault("GRPC_VERBOSITY", "NONE")  # else it writes a line for each refused caller
 
 from controlplane.config import ServerConfig, read_config
 from controlplane.event_loop import ServerLoop
-from controlplane.log_output import LogOutput
 from controlplane.raft.backup import back_up
 from controlplane.raft.founding import recover, runs_at
 from controlplane.raft.log import NotMember
 from controlplane.raft.snapshots import MemberRecord
-from orb import logs, telemetry
+from orb import log_output, logs, telemetry
 from orb.clock import SteadyClock, SystemClock
 from orb.errors import InvalidInput, NotFound, OrbError, StorageDamaged
 from orb.extras import check_extra
@@ -69,15 +68,12 @@ def main(arguments: Sequence[str] | None = None, environ: Mapping[str, str] = os
     except InvalidInput as error:
         sys.stderr.write(f"orb-server: {error}\n")
         sys.exit(EXIT_USAGE)
-    output = LogOutput(sys.stderr.fileno()) if sys.stderr else None
-    logs.configure(config.log_level, config.log_format, cast("TextIO | None", output))
-    try:
-        with asyncio.Runner(loop_factory=ServerLoop) as runner:
-            code = runner.run(_serve(config, environ))
-    finally:
-        exporting.close()
-        if output:
-            output.close()
+    with log_output.in_background(config.log_level, config.log_format):
+        try:
+            with asyncio.Runner(loop_factory=ServerLoop) as runner:
+                code = runner.run(_serve(config, environ))
+        finally:
+            exporting.close()
     sys.exit(code)
 
 

@@ -1,7 +1,9 @@
 """The program as it is run: what it says and does when it cannot start, and how it stops."""
 
+import fcntl
 import os
 import signal
+import socket
 import subprocess
 import sys
 import time
@@ -42,6 +44,32 @@ def options(tmp_path: Path, certificates: Path) -> list[str]:
         *("--name", "n1", "--servers", "127.0.0.1:9", "--runtime", "fake"),
         *("--certs", str(certificates), "--data", str(tmp_path / "data")),
     ]
+
+
+@pytest.mark.parametrize("redirection", ["", ">&- 2>&-"])
+def test_it_starts_and_stops_with_a_full_or_closed_log(
+    tmp_path: Path, certificates: Path, redirection: str
+) -> None:
+    reading, writing = os.pipe()
+    os.write(writing, bytes(fcntl.fcntl(writing, fcntl.F_GETPIPE_SZ)))
+    command = ["sh", "-c", f'exec "$0" -m agent.main "$@" {redirection}', sys.executable]
+    manager = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+    with manager, os.fdopen(reading), os.fdopen(writing, "w"):
+        manager.bind("")
+        manager.settimeout(30)
+        process = subprocess.Popen(
+            [*command, *options(tmp_path, certificates)],
+            stderr=writing,
+            cwd=Path(__file__).parents[2],
+            env={**os.environ, "NOTIFY_SOCKET": f"@{manager.getsockname()[1:].decode()}"},
+        )
+        try:
+            assert manager.recv(1000).splitlines()[0] == b"READY=1"
+            process.terminate()
+            assert process.wait(30) == 0
+        finally:
+            process.kill()
+            process.wait()
 
 
 def test_bad_options_end_it_with_2_and_the_way_out() -> None:
