@@ -208,7 +208,7 @@ class Dispatcher:
             )
 
     def receiving(self, session: Session, version: int) -> None:
-        """Large messages may be on their way to an agent that has assignments of that version."""
+        """Process the version of a heartbeat. Tasks of later ones may still arrive and start."""
         if session.lacks_assignments(self.state, version):
             self._leader.receiving(session.node, self._clock.now())
 

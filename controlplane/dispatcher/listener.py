@@ -22,7 +22,7 @@ class Listener(Protocol):
         ...
 
     def receiving(self, node: NodeName, now: Millis) -> None:
-        """The assignments of a node are still on their way, with or behind much data."""
+        """The assignments of a node are still on their way."""
         ...
 
     def measured(self, traffic: Sequence[Counts], now: Millis, node: NodeName) -> None:

@@ -52,8 +52,6 @@ WRITE_WITHIN_S: Final = 10.0
 """A session ends if its agent accepts no message for this long, in seconds."""
 WRITE_BYTES_PER_S_MIN: Final = 16 * 1024
 """That time grows by a second for so many bytes of a message: it includes the transfer."""
-IN_TRANSIT_S_MAX: Final = 120.0
-"""All messages count as arrived this long after the last large one, in seconds."""
 _STREAM: Final = "orb-stream"
 _HANDLERS: Final = {
     (True, True): grpc.stream_stream_rpc_method_handler,
@@ -212,8 +210,6 @@ class _SessionStream:
         self._session = session
         self._has_complained = False
         """Whether invalid metrics of this node were already logged."""
-        self._arrives_s = 0.0
-        """When all large messages have arrived even on a slow link, on the clock of the loop."""
 
     async def listen(self, requests: AsyncIterator[pb.AgentMessage], first: list[Report]) -> None:
         """Process the agent's messages until it disconnects or the connection is lost."""
@@ -225,8 +221,7 @@ class _SessionStream:
                     usage = _usage(message.heartbeat)
                     dispatcher.heard(session, usage, message.heartbeat.sent_at)
                     dispatcher.unknown.heard(session, message.heartbeat.version, usage)
-                    if asyncio.get_running_loop().time() < self._arrives_s:
-                        dispatcher.receiving(session, message.heartbeat.version)
+                    dispatcher.receiving(session, message.heartbeat.version)
                 case "reports":
                     dispatcher.heard(session, None)
                     await dispatcher.report(session, _reports(message.reports.reports, "reports"))
@@ -295,9 +290,6 @@ class _SessionStream:
         for message in session.messages(state, *known, dispatcher.addresses):
             if not isinstance(message, bytes) and message.HasField("assignments"):
                 message.assignments.index = state.index
-            if seconds := _transfer_s(message):
-                now = asyncio.get_running_loop().time()
-                self._arrives_s = min(max(now, self._arrives_s) + seconds, now + IN_TRANSIT_S_MAX)
             with traffic.turns.writing(len(state.nodes)):
                 await _write(context, message, dispatcher.pace.patience)
             await traffic.turns.take(is_urgent=True)  # many writes may end at once

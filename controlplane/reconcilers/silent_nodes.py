@@ -49,7 +49,7 @@ UNACKNOWLEDGED_AFTER_MS: Final = Millis(10_000)
 UNACKNOWLEDGED_PER_TASK_MS: Final = 5
 """The extra time for each task that waits with it: when thousands start, reports queue."""
 RECEIVING_MS_MAX: Final = Millis(300_000)
-"""The longest extra time for an assignment that is on its way over a slow link."""
+"""The longest extra time for an assignment that is on its way. Then it is lost, but may start."""
 
 assert BRAKE_AFTER_MS > HEARTBEAT_EVERY_MS  # noqa: S101 - one late heartbeat is no silence
 

@@ -116,7 +116,7 @@ class View:
     heard: Mapping[NodeName, Millis] = field(default_factory=dict)
     """The time of each node's last heartbeat, since this server leads."""
     receiving_at: Mapping[NodeName, Millis] = field(default_factory=dict)
-    """When the assignments of a node were last on their way, with or behind much data."""
+    """When a heartbeat of a node last showed that assignments were on their way."""
     arrived_at: Millis = Millis(0)
     """When a slowed leader last heard a ready node for the first time. Until then, silent nodes
     may have waited for their turn."""

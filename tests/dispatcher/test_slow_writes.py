@@ -85,9 +85,9 @@ def test_a_large_message_gets_time_for_its_transfer(is_serialized):
 
 @pytest.mark.parametrize(
     ("size", "after_s", "version", "receivers"),
-    [(500_000, 29, 0, ["n1"]), (500_000, 31, 0, []), (500_000, 1, 1, []), (9_000, 0, 0, [])],
+    [(500_000, 29, 0, ["n1"]), (500_000, 200, 0, ["n1"]), (500_000, 1, 1, []), (9, 0, 0, ["n1"])],
 )
-def test_the_leader_learns_of_assignments_behind_large_messages(size, after_s, version, receivers):
+def test_the_leader_learns_of_assignments_on_their_way(size, after_s, version, receivers):
     async def heartbeats():
         await asyncio.sleep(after_s)
         yield pb.AgentMessage(heartbeat=pb.Heartbeat(version=version))
