@@ -8,7 +8,7 @@ from controlplane.state.homes import has_local_data
 from controlplane.state.last_tasks import last_placed
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import State, Task
-from orb.ids import NodeName, ReplicaKey, ServiceKey, TaskId
+from orb.ids import NodeName, ServiceKey, TaskId
 
 
 class FoundCopies:
@@ -46,9 +46,9 @@ class FoundCopies:
 
 
 def _nodes(state: State, suitability: Suitability, key: ServiceKey) -> list[NodeName]:
-    """Open nodes come first, and then those without the mark of any replica: none has number 0."""
+    """Nodes with the mark of a replica come last, so that it gets its own; else open ones first."""
     service = state.services[key]
     nodes = newer_copies.among(state, service, state.nodes.values())
     suiting = [name for name in nodes if suitability.suits(service.spec.task.placement, name)]
-    ordered = found_volumes.in_order(state, ReplicaKey(*key, 0), suiting)
-    return sorted(ordered, key=lambda name: not state.nodes[name].schedulable)
+    marked = {found_volumes.node_of(state, one.key) for one in state.replicas_in(key)}
+    return sorted(suiting, key=lambda one: (one in marked, not state.nodes[one].schedulable, one))

@@ -9,11 +9,12 @@ from controlplane.state.choices import ChooseReplicas
 from controlplane.state.commands import RegisterNode
 from controlplane.state.own_commands import NoteRecovery
 from orb.autoscale import Autoscale
-from orb.ids import NodeName
+from orb.ids import NodeName, ReplicaKey
 from orb.lifecycle import Availability
 from orb.resources import Resources
 from orb.spec import Placement, ServiceSpec
-from tests.factories import a_service_key, some_facts
+from orb.volumes import nameless
+from tests.factories import a_service_key, a_volume, some_facts
 from tests.reconcilers.test_sibling_volumes import DB, Cluster
 from tests.reconcilers.test_spare_replicas import sidecar
 
@@ -136,3 +137,34 @@ def test_days_later_only_a_node_that_has_been_away_since_is_named():
     cluster.run(200_000, 100_000_000)
     report_copies(cluster, "n4", "n5")
     assert named_nodes(cluster) == ["n5"]
+
+
+def report_marked_copy(cluster: Cluster, node: str, number: int) -> None:
+    anonymous = nameless(ReplicaKey(*a_service_key("db"), number), "/cache")
+    volumes = ("default.shop.data", f"default.shop.{anonymous}")
+    cluster.do(RegisterNode(facts=replace(cluster.state.nodes[node].facts, volumes=volumes)))
+
+
+def test_it_waits_for_the_copy_beside_its_anonymous_volume():
+    cluster = restored()
+    report_copies(cluster, "n4", cordoned=False)
+    report_marked_copy(cluster, "n5", 2)
+    cluster.set_availability("n5", Availability.CORDONED)
+    assert grow(cluster, 2) == ["n1", "-"]
+
+
+@pytest.mark.parametrize("others", [(), (sidecar("side:1"),)])
+@pytest.mark.parametrize("places", [["n1", "-", "n5", "n2"], ["n1", "n5"]])
+def test_it_leaves_an_open_copy_to_its_owner_if_that_is_added_too(others, places):
+    cluster = restored(*others)
+    report_copies(cluster, "n4")
+    report_marked_copy(cluster, "n5", 3)
+    assert grow(cluster, len(places)) == places
+
+
+def test_it_does_not_wait_if_its_sidecar_has_data():
+    side = sidecar("side:1", a_volume("logs"))
+    cluster = restored(side)
+    report_copies(cluster, "n4", "n5")
+    cluster.scale((replace(SCALED, autoscale=replace(SCALED.autoscale, least=2)), side), 2)
+    assert (cluster.places(2), cluster.where("side/2")) == (["n1", "n2"], ["n2"])
