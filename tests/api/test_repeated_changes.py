@@ -72,14 +72,46 @@ class WithDelay:
         return apply(state, Entry(command=command, now=state.latest, **origin), state.index + 1)
 
 
-@pytest.mark.parametrize("rounds", [("a", "b", "a"), ("ab",)], ids=["retry", "at once"])
-async def test_two_contents_of_a_secret_of_many_apps_make_two_releases(rounds):
+async def many_apps():
     server = WithDelay()
     changes = Changes(server, server, SystemClock())
     await changes.set_secret(secret("old"), "ann", "")
     for number in range(ROLLED_MAX + 1):
         spec = to_message(replace(a_shop(), name=f"app{number}"), types_pb2.AppSpec)
         await changes.apply(pb.ApplyRequest(spec=spec, contents=[b"one"]), "ann", "")
+    return server, changes
+
+
+@pytest.mark.parametrize("rounds", [("a", "b", "a"), ("ab",)], ids=["retry", "at once"])
+async def test_two_contents_of_a_secret_of_many_apps_make_two_releases(rounds):
+    server, changes = await many_apps()
     for contents in rounds:
         await asyncio.gather(*(changes.set_secret(secret(one), "ann", "") for one in contents))
     assert {app.release for app in server.toy.state.apps.values()} == {3}
+
+
+@pytest.mark.parametrize("has_new_leader", [False, True])
+async def test_the_retry_of_a_cancelled_call_brings_a_secret_to_the_other_apps(has_new_leader):
+    server, changes = await many_apps()
+    call = asyncio.ensure_future(changes.set_secret(secret("a"), "ann", ""))
+    for _ in range(2):
+        await asyncio.sleep(0)
+    call.cancel()
+    assert {app.release for app in server.toy.state.apps.values()} == {1, 2}
+    changes = Changes(server, server, SystemClock()) if has_new_leader else changes
+    reply = await changes.set_secret(secret("a"), "ann", "")
+    assert [*reply.changes] == [f"app{number}: release 2" for number in range(ROLLED_MAX + 1)]
+
+
+@pytest.mark.parametrize(
+    ("client", "sequences", "releases"),
+    [("", (0, 0), [1, 2]), ("", (1, 1), [1, 2]), ("c", (0, 0), [1, 1]), ("c", (0, 1), [1, 2])],
+)
+async def test_only_the_same_number_of_a_named_client_is_a_retry(client, sequences, releases):
+    server, made = WithDelay(), []
+    changes = Changes(server, server, SystemClock())
+    for replicas, sequence in enumerate(sequences, 1):
+        request = apply_request(an_app_spec(a_service_spec(replicas=replicas)))
+        request.client, request.sequence = client, sequence
+        made.append((await changes.apply(request, "ann", "")).release)
+    assert made == releases

@@ -11,6 +11,7 @@ from cli.nodes import _until_empty
 from cli.queries import AppliedRelease, StillGoing, Unreachable
 from cli.release_output import printing_releases
 from cli.scope import finish
+from orb.errors import NoQuorum
 from tests.cli.fake_control import a_node_view, a_replica_view, a_status
 from tests.virtual_time import run
 
@@ -36,12 +37,13 @@ async def outcome(work):
 @pytest.mark.parametrize(
     ("failures", "expected"), [(101, ("", 30)), (999, ("the servers no longer answer", 60))]
 )
-def test_the_servers_get_a_minute_to_return(wait, names, looks, failures, expected):
+@pytest.mark.parametrize("error", [Unreachable("no server"), NoQuorum("no majority")])
+def test_the_servers_get_a_minute_to_return(wait, names, looks, failures, expected, error):
     async def watch(_):
         for views in looks:
             yield views
 
-    away = [Unreachable("no server")] * failures
+    away = [error] * failures
     status, services = (AsyncMock(side_effect=[*away, last]) for last in (a_status(), ()))
     client = Mock(watch=watch, status=status, services=services)
     assert run(outcome(finish(wait(client, *names), 600, "work"))) == expected
