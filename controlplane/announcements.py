@@ -1,21 +1,11 @@
 """Logs the state of a server for its operators."""
 
-import errno
-import os
-from collections.abc import Callable
-from typing import Final
-
 from controlplane.api.agreement import why_not_begun
 from controlplane.config import ServerConfig
 from controlplane.raft.log import Beginning, Log, LogStatus, Role
 from controlplane.raft.peer_listener import is_loopback
-from orb import open_files
-from orb.clock import Clock
 from orb.logs import Logger
 from orb.systemd import ServiceManager
-
-PROBE_EVERY_S: Final = 1.0
-REPEAT_AFTER_S: Final = 60.0
 
 log = Logger("server")
 
@@ -60,27 +50,6 @@ def _tell_disk(config: ServerConfig, *, full: bool) -> None:
         log.error("the disk is full: changes are refused", data=str(config.data))
     else:
         log.info("the disk has free space again: changes are accepted", data=str(config.data))
-
-
-def _open_a_file() -> None:
-    os.close(os.open(os.devnull, os.O_RDONLY))
-
-
-async def tell_open_files(clock: Clock, probe: Callable[[], None] = _open_a_file) -> None:
-    """Log a lack of file descriptors until cancelled: gRPC stops accepting without a word."""
-    while True:
-        await clock.sleep(PROBE_EVERY_S)
-        try:
-            probe()
-        except OSError as error:
-            if error.errno in {errno.EMFILE, errno.ENFILE}:
-                log.warning(
-                    "this server has too many open files: agents and orbctl cannot connect",
-                    why=error.strerror,
-                    limit=open_files.limit(),
-                    remedy="raise `LimitNOFILE` or `ulimit -Hn`, and restart this server",
-                )
-                await clock.sleep(REPEAT_AFTER_S)
 
 
 def warn_of_loopback(config: ServerConfig) -> None:

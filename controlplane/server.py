@@ -10,7 +10,7 @@ from typing import Final
 
 import grpc
 
-from controlplane.announcements import tell_open_files, tell_status, warn_of_loopback
+from controlplane.announcements import tell_status, warn_of_loopback
 from controlplane.api.changes import Changes, LeaderProposer
 from controlplane.api.history import Copies
 from controlplane.api.reading import Parts, Reading
@@ -35,6 +35,8 @@ from controlplane.expired_leader import resign_if_expired, valid_heir
 from controlplane.exposition.discovery import find_with
 from controlplane.exposition.endpoint import Endpoint
 from controlplane.exposition.source import Source, send_metrics
+from controlplane.hanging_leader import HangWatch
+from controlplane.lack_of_files import watch_open_files
 from controlplane.leader import Leader
 from controlplane.metrics.copying import ask_with
 from controlplane.metrics.recorder import Recorder
@@ -207,6 +209,7 @@ class Server:
 
     async def run(self) -> None:
         """Serve until stopped. Raises OrbError or OSError if the server cannot continue."""
+        hangs = HangWatch(self._config.client_listener.port)
         try:
             async with asyncio.TaskGroup() as group:
                 tasks = [
@@ -226,7 +229,8 @@ class Server:
                         "lag": self._measure_lag(),
                         "watchdog": self._manager.feed_watchdog(self._clock),
                         "status": tell_status(self._config, self._log, self._manager),
-                        "open files": tell_open_files(self._clock),
+                        "open files": watch_open_files(self._log, self._clock),
+                        "hangs": hangs.run(self._log.status, self._clock),
                         "second cluster": stop_if_second(self._log, self._state),
                         "networks": agree_on_networks(
                             self._log, self._state, self._proposer, self._clock, self._config

@@ -1,16 +1,12 @@
-"""A server does not wait for the reader of its log, and logs a lack of file descriptors."""
+"""A server does not wait for the reader of its log."""
 
-import asyncio
-import errno
 import os
 import subprocess
 import sys
 
 import pytest
 
-from controlplane.announcements import tell_open_files
 from orb.log_output import WAITING_LINES_MAX, LogOutput
-from tests.virtual_time import LoopClock, run
 
 
 @pytest.mark.parametrize("is_blocking", [True, False])
@@ -47,19 +43,3 @@ def test_dropped_lines_are_counted_at_the_end_and_at_any_level():
         *lines, last = process.stderr.read().decode().splitlines()
     told = f"this log was read too slowly: lines are missing lines={15_000 - len(lines)}"
     assert last.partition(": ")[2] == told
-
-
-def test_a_lack_of_file_descriptors_is_logged_each_minute_while_it_lasts(caplog):
-    clock = LoopClock()
-
-    def probe():
-        if 10 < clock.monotonic() < 100:
-            raise OSError(errno.EMFILE, "Too many open files")
-
-    async def main():
-        await asyncio.wait_for(tell_open_files(clock, probe), 300)
-
-    with pytest.raises(TimeoutError):
-        run(main())
-    told = "this server has too many open files: agents and orbctl cannot connect"
-    assert caplog.messages == [told] * 2
