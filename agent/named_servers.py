@@ -22,6 +22,8 @@ HEAD_START_SECONDS: Final = 1.0
 LOOK_UP_SECONDS: Final = 0.75
 """A name that takes longer is probed at its last addresses. If a DNS server is silent, the C
 library waits 5 s for it at each lookup."""
+UNREACHED_MAX: Final = 16
+"""Servers that are reported as unreached; the oldest is dropped."""
 
 Probe = Callable[[str], Awaitable[bool]]
 """Whether a `host:port` accepts connections."""
@@ -81,6 +83,13 @@ class NamedServers:
         self._configured, self._probe = configured, probe
         self._results: dict[str, bool] = {}
         self._probing: set[str] = set()
+        self.unreached: list[str] = []
+        """The addresses at which the last attempt made no connection."""
+
+    def note_attempt(self, address: str, *, has_connected: bool) -> None:
+        """Record whether a session or a probe has connected to this address."""
+        others = [one for one in self.unreached if one != address]
+        self.unreached = others if has_connected else [*others, address][-UNREACHED_MAX:]
 
     async def reachable(self, addresses: Sequence[str], group: asyncio.TaskGroup) -> list[str]:
         """Those that are worth an attempt now. The others are probed in *group*."""

@@ -162,8 +162,9 @@ class Session:
         finally:
             if self.server and self._parts.clock.monotonic() - begun >= SETTLED_SECONDS:
                 self._failures = 0
-            self.server = ""
+            had_session, self.server = bool(self.server), ""
             if link is not None:
+                self._named.note_attempt(address, has_connected=had_session or link.is_connected())
                 await link.close()
         return ""
 
@@ -219,6 +220,7 @@ class Session:
         told, cluster = to_message(facts, types_pb2.NodeFacts), self._parts.cluster
         hello = pb.Hello(facts=told, reports=reports, cluster=cluster.known(), index=cluster.index)
         hello.takes_route_changes, hello.route_checksums, hello.mesh_checksums = True, routes, mesh
+        hello.unreached.extend(self._named.unreached)
         hello.blocks.extend(self._parts.blocks.known)
         hello.recoveries.extend(cluster.recoveries())
         if (checksum := self._parts.task_ports.begin()) is not None:
@@ -379,6 +381,7 @@ class Session:
 
     def _note_detour(self, address: str, leader: str) -> None:
         self._retry_soon()
+        self._named.note_attempt(leader, has_connected=False)
         self._note_failure(address, f"it names the leader {leader}, which accepts no connection")
 
     def _note_failure(self, address: str, why: str) -> None:

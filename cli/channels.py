@@ -60,7 +60,7 @@ LOST_ANSWER: Final = "; an answer was lost, so the change may or may not have be
 LOST_BEFORE: Final = "\nbefore that an answer was lost, so the change may or may not have been made"
 NAME_ALL: Final = (
     "try again in a moment; the context must name every server by an address that this machine "
-    "reaches"
+    "reaches, and the firewall and `listen` of that server must let it in"
 )
 READS: Final = frozenset({"Authority", "Describe", "FindImages", "Get", "History", "Plan", "Top"})
 """The methods that change nothing."""

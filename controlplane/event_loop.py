@@ -11,12 +11,19 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Final, TypeVarTuple
 
+from orb import telemetry
+from orb.clock import Clock
+
 if TYPE_CHECKING:
     from _typeshed import FileDescriptorLike
 
 EVENTS_PER_TURN_MAX: Final = 256
 """Raft and timers get their turn after about so many events."""
+LAG_EVERY_S: Final = 0.25
 
+_LAG: Final = telemetry.Histogram(
+    "orb.server.loop_lag", "s", "How late the event loop turns", telemetry.SECONDS
+)
 _Arguments = TypeVarTuple("_Arguments")
 
 
@@ -34,6 +41,14 @@ class ServerLoop(asyncio.SelectorEventLoop):
             super().add_reader(fd, _for_each_byte, fd, lambda: callback(*args))
         else:
             super().add_reader(fd, callback, *args)
+
+
+async def measure_lag(clock: Clock) -> None:
+    """Record how late timers fire, until cancelled."""
+    while True:
+        started = clock.monotonic()
+        await clock.sleep(LAG_EVERY_S)
+        _LAG.record(max(0.0, clock.monotonic() - started - LAG_EVERY_S))
 
 
 def _is_of_grpc(callback: object) -> bool:

@@ -31,6 +31,7 @@ from controlplane.config import ServerConfig, binding_key
 from controlplane.dispatcher.dispatcher import Dispatcher
 from controlplane.dispatcher.service import Agents
 from controlplane.edge import REPLY_BYTES_MAX, REQUEST_BYTES_MAX, Edge, UnreadableMessageInterceptor
+from controlplane.event_loop import measure_lag
 from controlplane.expired_leader import resign_if_expired, valid_heir
 from controlplane.exposition.discovery import find_with
 from controlplane.exposition.endpoint import Endpoint
@@ -56,7 +57,7 @@ from controlplane.second_cluster import stop_if_second
 from controlplane.state.machine import Machine
 from controlplane.state.tables import RULES
 from controlplane.state.vocabulary import SINCE
-from orb import telemetry
+from controlplane.unreached_leader import UnreachedLeader
 from orb.certificates import digest_of_directory
 from orb.clock import Clock
 from orb.concurrency import first_error, run_to_its_end
@@ -72,7 +73,6 @@ from orb.version import VERSION
 
 HALTED_EVERY_S: Final = 1.0
 """How often to check whether the state machine can still apply the log, in seconds."""
-LAG_EVERY_S: Final = 0.25
 MIB: Final = 2**20
 HAND_OVER_S: Final = 2.0
 """The timeout for a leadership transfer when the server stops, in seconds."""
@@ -105,9 +105,6 @@ _OPTIONS: Final = (
 )
 
 log = Logger("server")
-_LAG: Final = telemetry.Histogram(
-    "orb.server.loop_lag", "s", "How late the event loop turns", telemetry.SECONDS
-)
 
 
 class Server:
@@ -164,7 +161,8 @@ class Server:
         changes = Changes(proposing, self._reading, clock, self._dispatcher.images)
         servers = Servers(self._log, configured, self._dispatcher.unknown.why_votes_wait, clock.now)
         self._control = Control(parts, self._reading, changes, servers, edge)
-        self._agents = Agents(self._dispatcher, edge, parts.ends)
+        self._unreached = UnreachedLeader(self._log.status, parts.addresses, state, clock)
+        self._agents = Agents(self._dispatcher, edge, parts.ends, self._unreached.note)
         self._source = Source(config, parts, self._reading)
         self._endpoint = Endpoint(config, parts, self._source, find_with(credentials))
         self._copies = Copies(history, edge, self._log, lambda: self._endpoint.address)
@@ -226,11 +224,12 @@ class Server:
                             self._config.otlp_endpoint, self._config.name, self._source, self._clock
                         ),
                         "machine": self._watch_machine(),
-                        "lag": self._measure_lag(),
+                        "lag": measure_lag(self._clock),
                         "watchdog": self._manager.feed_watchdog(self._clock),
                         "status": tell_status(self._config, self._log, self._manager),
                         "open files": watch_open_files(self._log, self._clock),
                         "hangs": hangs.run(self._log.status, self._clock),
+                        "unreached leader": self._unreached.run(self._log.take_over),
                         "second cluster": stop_if_second(self._log, self._state),
                         "networks": agree_on_networks(
                             self._log, self._state, self._proposer, self._clock, self._config
@@ -327,12 +326,6 @@ class Server:
                 "server"
             ),
         )
-
-    async def _measure_lag(self) -> None:
-        while True:
-            started = self._clock.monotonic()
-            await self._clock.sleep(LAG_EVERY_S)
-            _LAG.record(max(0.0, self._clock.monotonic() - started - LAG_EVERY_S))
 
 
 def _open(

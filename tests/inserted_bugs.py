@@ -259,6 +259,20 @@ BUGS = (
         "ports",
         "tests/reconcilers/test_cost_of_releases.py",
     ),
+    Bug(
+        "hanging-leader-closes-its-port",
+        "controlplane/hanging_leader.py",
+        "if is_ours and not borrowed.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN):",
+        "if is_ours:",
+        "tests/test_hanging_leader.py",
+    ),
+    Bug(
+        "one-node-deposes-the-leader",
+        "controlplane/unreached_leader.py",
+        "if outside >= max(1, sum(node.status is NodeStatus.READY for node in nodes)):",
+        "if outside:",
+        "tests/test_unreached_leader.py",
+    ),
 )
 
 

@@ -1,7 +1,7 @@
 """The gRPC service for agents: sessions, and streams of output, commands and images."""
 
 import asyncio
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -66,8 +66,13 @@ class Agents(AgentsServicer):
     """The RPCs for agents."""
 
     def __init__(
-        self, dispatcher: Dispatcher, edge: Edge, ends: CertificateExpiries | None = None
+        self,
+        dispatcher: Dispatcher,
+        edge: Edge,
+        ends: CertificateExpiries | None = None,
+        note_unreached: Callable[[NodeName, Sequence[str]], None] = lambda _node, _servers: None,
     ) -> None:
+        self._note_unreached = note_unreached
         self._dispatcher = dispatcher
         self._edge = edge
         self._ends = ends or CertificateExpiries()
@@ -118,6 +123,7 @@ class Agents(AgentsServicer):
         facts = checked_facts(to_record(hello.facts, NodeFacts, "hello.facts"), node)
         reports = _reports(hello.reports, "hello.reports")
         cluster = hello.cluster if hello.HasField("cluster") else None
+        self._note_unreached(node, hello.unreached)
         try:
             await self._dispatcher.check_recoveries(node, hello.cluster, hello.recoveries)
             session = await self._dispatcher.enter(

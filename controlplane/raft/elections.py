@@ -257,6 +257,13 @@ class Elections(Core):
         if wanted and self.may_campaign() and not self.disk_full:
             self._campaign(transfer=True)
 
+    def take_over(self) -> None:
+        """Start an election although the leader lives, as if it had asked for that. This server
+        loses if it lacks entries; then any server may win the next one."""
+        if self.leader is not None and self.state == RaftState.FOLLOWER and not self.removed:
+            self.on_timeout_now(self.leader, TimeoutNow(self.term))
+            self.around.wake()
+
     def transfer_to(self, peer: str) -> None:
         """Transfer leadership to *peer*; new commands are refused until it leads or for a while.
 

@@ -82,6 +82,9 @@ class LocalLog:
         del to_leave
         raise self._alone(name)
 
+    def take_over(self) -> None:
+        """Do nothing: this server always leads."""
+
     def _alone(self, name: ServerName) -> Conflict:
         return Conflict(
             f"{name} cannot join: server {self._name} stores nothing on disk and stays alone",

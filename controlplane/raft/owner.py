@@ -190,6 +190,10 @@ class ClusterLog:
         if self._server.state == RaftState.LEADER:
             raise Conflict(f"{name} did not take over in time", remedy="check whether it keeps up")
 
+    def take_over(self) -> None:
+        """Start an election although the leader lives, if this server can lead."""
+        self._guard(self._server.take_over)
+
     async def _change(self, config: Callable[[], Configuration]) -> None:
         def ask(answer: Callable[[bytes | None, OrbError | None], None]) -> None:
             self._server.propose_config(config(), answer)

@@ -56,7 +56,7 @@ class AgentMessage(_message.Message):
     def __init__(self, hello: _Optional[_Union[Hello, _Mapping]] = ..., heartbeat: _Optional[_Union[Heartbeat, _Mapping]] = ..., reports: _Optional[_Union[Reports, _Mapping]] = ..., facts: _Optional[_Union[_types_pb2.NodeFacts, _Mapping]] = ..., needs: _Optional[_Union[Needs, _Mapping]] = ..., seen: _Optional[_Union[_types_pb2.Seen, _Mapping]] = ..., traffic: _Optional[_Union[TrafficReport, _Mapping]] = ..., need_image: _Optional[_Union[NeedImage, _Mapping]] = ..., need_login: _Optional[_Union[NeedLogin, _Mapping]] = ..., image_found: _Optional[_Union[ImageFound, _Mapping]] = ..., registry_answer: _Optional[_Union[RegistryAnswer, _Mapping]] = ..., held_images: _Optional[_Union[HeldImages, _Mapping]] = ..., metrics: _Optional[_Union[_types_pb2.MetricsReport, _Mapping]] = ..., mesh: _Optional[_Union[MeshPart, _Mapping]] = ..., reached: _Optional[_Union[ReachedTasks, _Mapping]] = ...) -> None: ...
 
 class Hello(_message.Message):
-    __slots__ = ("facts", "reports", "cluster", "blocks", "recoveries", "index", "takes_route_changes", "route_checksums", "mesh_checksums", "node_addresses")
+    __slots__ = ("facts", "reports", "cluster", "blocks", "recoveries", "index", "takes_route_changes", "route_checksums", "mesh_checksums", "node_addresses", "unreached")
     FACTS_FIELD_NUMBER: _ClassVar[int]
     REPORTS_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_FIELD_NUMBER: _ClassVar[int]
@@ -67,6 +67,7 @@ class Hello(_message.Message):
     ROUTE_CHECKSUMS_FIELD_NUMBER: _ClassVar[int]
     MESH_CHECKSUMS_FIELD_NUMBER: _ClassVar[int]
     NODE_ADDRESSES_FIELD_NUMBER: _ClassVar[int]
+    UNREACHED_FIELD_NUMBER: _ClassVar[int]
     facts: _types_pb2.NodeFacts
     reports: _containers.RepeatedCompositeFieldContainer[_types_pb2.Report]
     cluster: str
@@ -77,7 +78,8 @@ class Hello(_message.Message):
     route_checksums: bytes
     mesh_checksums: bytes
     node_addresses: int
-    def __init__(self, facts: _Optional[_Union[_types_pb2.NodeFacts, _Mapping]] = ..., reports: _Optional[_Iterable[_Union[_types_pb2.Report, _Mapping]]] = ..., cluster: _Optional[str] = ..., blocks: _Optional[_Iterable[str]] = ..., recoveries: _Optional[_Iterable[str]] = ..., index: _Optional[int] = ..., takes_route_changes: _Optional[bool] = ..., route_checksums: _Optional[bytes] = ..., mesh_checksums: _Optional[bytes] = ..., node_addresses: _Optional[int] = ...) -> None: ...
+    unreached: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, facts: _Optional[_Union[_types_pb2.NodeFacts, _Mapping]] = ..., reports: _Optional[_Iterable[_Union[_types_pb2.Report, _Mapping]]] = ..., cluster: _Optional[str] = ..., blocks: _Optional[_Iterable[str]] = ..., recoveries: _Optional[_Iterable[str]] = ..., index: _Optional[int] = ..., takes_route_changes: _Optional[bool] = ..., route_checksums: _Optional[bytes] = ..., mesh_checksums: _Optional[bytes] = ..., node_addresses: _Optional[int] = ..., unreached: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Groups(_message.Message):
     __slots__ = ("numbers",)

@@ -27,6 +27,8 @@ class Site:
 
     def __init__(self, states: str, configured: Sequence[str]) -> None:
         self.states, self.members = states, [str(number) for number in range(len(states))]
+        self.named = ""
+        """The server that followers name as leader if none has the letter."""
         bench = Bench(*configured)
         self.servers = bench.servers
         parts = replace(bench.session._parts, dial=self.dial, probe=self.probe)
@@ -36,7 +38,7 @@ class Site:
         link, state = self.servers.dial(address), self.states[int(address)]
         link.connected = state in "Lf"
         welcome = pb.ServerMessage(welcome=pb.Welcome(servers=self.members))
-        leader = str(self.states.index("L")) if "L" in self.states else ""
+        leader = str(self.states.index("L")) if "L" in self.states else self.named
         seconds, answer = {
             "L": (0, welcome),
             "f": (0, LinkBroken("not I", leader=leader)),
@@ -142,3 +144,27 @@ def test_probes_do_not_make_a_wait_longer(seconds: float) -> None:
         return found, loop.time() - began
 
     assert run(main()) == ("", pytest.approx(seconds))
+
+
+@pytest.mark.parametrize("configured", ["012", "12"])
+@pytest.mark.parametrize("leader", ["-", "r", "c"])
+def test_followers_are_told_of_a_leader_that_accepts_no_connection(leader: str, configured: str):
+    site = Site("Lff", configured)
+
+    def last_hello() -> list[str]:
+        calls = [link.call for link in site.servers.links if link.address != "0"]
+        return list(calls[-1].sent[0].hello.unreached)
+
+    async def story() -> None:
+        site.states, site.named = f"{leader}ff", "0"
+        site.break_session()
+        await asyncio.sleep(30)
+        assert last_hello() == ["0"]
+        site.states = "Lff"
+        await asyncio.sleep(30)
+        site.states, site.named = "ffL", ""
+        site.break_session()
+        await asyncio.sleep(5)
+        assert last_hello() == []
+
+    assert site.play(story) == "2"

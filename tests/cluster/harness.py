@@ -65,8 +65,9 @@ class Cluster:
         self.authority = authority
 
     # --- processes ----------------------------------------------------------------------------
-    def start(self, *names: str) -> None:
-        """Start servers; all of them if none is named."""
+    def start(self, *names: str, host: str = "") -> None:
+        """Start servers; all of them if none is named. With a *host*, they listen for clients there
+        instead of at the address that they name."""
         for name in names or self.names:
             is_founder = name in self._founders
             listed = self._founders if is_founder else (name,)
@@ -79,6 +80,7 @@ class Cluster:
                     f"--servers={table}",
                     f"--data={self.folder / name}",
                     *([] if is_founder else ["--join"]),
+                    *([f"--listen={host}:{self.ports[name][0]}"] if host else []),
                 ],
             )
 

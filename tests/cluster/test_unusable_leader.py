@@ -1,6 +1,7 @@
 """Agents find another leader if theirs still runs, but cannot serve them."""
 
 import os
+import re
 import resource
 import socket
 from contextlib import ExitStack
@@ -59,3 +60,31 @@ async def test_an_agent_connects_although_the_leader_has_no_free_descriptor(tmp_
         await patiently(lambda: has_left(cluster, "n1", first))
         held.close()
         assert await cluster.digests_agree()
+
+
+@pytest.mark.long
+async def test_a_follower_takes_over_from_a_leader_that_listens_elsewhere(tmp_path):
+    async def follower():
+        roles = {
+            name: re.findall("server: (.*) term=", cluster.log(name)) for name in cluster.names
+        }
+        return next((name for name, said in roles.items() if "follows" in "".join(said[-1:])), "")
+
+    async def is_served_by(name):
+        return await server_of(cluster, "n1") == name
+
+    with a_cluster(tmp_path) as cluster:
+        cluster.start_agent("n1", "--runtime=process")
+        async with cluster.client() as client:
+            await nodes_ready(client, 1)
+        cluster.kill(*cluster.names, "n1")
+        for log in tmp_path.glob("*.log"):
+            log.write_text("")
+        cluster.start(host="127.0.0.2")
+        reachable = await patiently(follower)
+        cluster.kill(reachable)
+        cluster.start(reachable)
+
+        cluster.start_agent("n1")
+
+        await patiently(lambda: is_served_by(reachable))

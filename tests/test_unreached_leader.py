@@ -1,0 +1,86 @@
+"""A follower takes over if half of the nodes reach it, but cannot connect to the leader."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.raft.log import Role
+from controlplane.unreached_leader import UnreachedLeader
+from orb.concurrency import run_until_first_ends
+from orb.lifecycle import NodeStatus
+from tests.api.looks import an_agreement
+from tests.factories import a_node, a_state_with
+from tests.virtual_time import LoopClock, run
+
+FOLLOWING = replace(an_agreement(), role=Role.FOLLOWER)
+ADDRESSES = {"s1": "leader:7400", "s2": "other:7400"}
+LEADER = [ADDRESSES["s1"]]
+STATUSES = {"r": NodeStatus.READY, "s": NodeStatus.SUSPECT, "d": NodeStatus.DOWN}
+
+
+def attempts(nodes, callers=1, *, says=lambda _: LEADER, status=lambda _: FOLLOWING, seconds=30):
+    """The seconds in which the follower tries to take over. A letter gives the status of each node.
+    The first *callers* call every 3 s with what *says* returns for that second, unless it is None.
+    """
+    clock, tried = LoopClock(), []
+    state = a_state_with(*(a_node(f"n{at}", status=STATUSES[one]) for at, one in enumerate(nodes)))
+    follower = UnreachedLeader(lambda: status(clock.monotonic()), lambda _: ADDRESSES, state, clock)
+
+    async def call():
+        await clock.sleep(0.5)
+        for second in range(0, seconds, 3):
+            if (unreached := says(second)) is not None:
+                for number in range(callers):
+                    follower.note(f"n{number}", unreached)
+            await clock.sleep(3)
+
+    run(run_until_first_ends(follower.run(lambda: tried.append(round(clock.monotonic()))), call()))
+    return tried
+
+
+@pytest.mark.parametrize(
+    ("nodes", "callers", "tried"),
+    [
+        ("s", 1, [7]),
+        ("ssr", 2, [7]),
+        ("drd", 1, [7]),
+        ("srr", 1, []),
+        ("sss", 0, []),
+        ("r", 1, []),
+        ("", 1, []),
+        ("s" * 200, 200, [16]),
+    ],
+)
+def test_at_least_as_many_nodes_must_be_outside_as_the_leader_hears(nodes, callers, tried):
+    assert attempts(nodes, callers) == tried
+
+
+@pytest.mark.parametrize(
+    "says",
+    [
+        lambda _: [ADDRESSES["s2"]],
+        lambda second: LEADER if second < 6 else None,
+        lambda second: [] if second % 9 == 6 else LEADER,
+        lambda second: None if second % 63 else LEADER,
+    ],
+)
+def test_an_agent_must_keep_failing_at_the_leader(says):
+    assert attempts("s", says=says, seconds=200) == []
+
+
+@pytest.mark.parametrize(
+    "status",
+    [
+        lambda _: replace(FOLLOWING, role=Role.LEARNER),
+        lambda _: replace(FOLLOWING, role=Role.LEADER),
+        lambda _: replace(FOLLOWING, quorum=False),
+        lambda second: replace(FOLLOWING, term=int(second // 6)),
+        lambda second: replace(FOLLOWING, quorum=second < 6.75),
+    ],
+)
+def test_only_a_voter_replaces_a_leader_that_has_had_its_time(status):
+    assert attempts("s", status=status) == []
+
+
+def test_the_pauses_between_attempts_grow():
+    assert attempts("s", seconds=300) == [7, 38, 99, 220]
