@@ -136,7 +136,8 @@ class Prober:
         try:
             well, answer = await self._runtime.probe(self._task, check.test, check.timeout_ms)
         except RuntimeFailure as failure:
-            if failure.temporary:
+            # A task that a full disk keeps from ever being checked had better try another node.
+            if failure.temporary and (self.health.was_ready or not failure.no_room):
                 # This says nothing about the task, but `asked` must grow, or there is no wait
                 # between probes.
                 self.health = replace(self.health, asked=self.health.asked + 1)

@@ -1,13 +1,15 @@
 """A health test inside a container: what a busy engine delays is not the container's fault."""
 
 import asyncio
+from contextlib import suppress
 from typing import Any, cast
 
+import docker.errors
 import pytest
 
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.engine import refusal
-from agent.runtime.containers.health import answer_of
+from agent.runtime.containers.health import NO_ROOM, Checks, answer_of
 from agent.runtime.containers.streams import Command, Relayed
 from orb.ids import Millis
 from tests.virtual_time import run
@@ -146,3 +148,86 @@ def test_the_command_of_a_user_has_its_exit_code_without_containerd() -> None:
         return await Relayed(cast("Any", engine), "e", streams, tty=False).wait()
 
     assert run(code()) == 126
+
+
+class Saying(Engine):
+    """Each command fails at once with this output."""
+
+    def __init__(self, said: str) -> None:
+        super().__init__(0, 0)
+        self.said = said
+
+    def _end(self) -> None:
+        self.reader.feed_data(b"\x01\0\0\0" + len(self.said).to_bytes(4) + self.said.encode())
+        self.reader.feed_eof()
+
+    def exec_inspect(self, _: str) -> dict[str, object]:
+        return {"Running": False, "Pid": 0, "ExitCode": 126, "ContainerID": "c"}
+
+    def exec_create(self, *_: object, **__: object) -> dict[str, str]:
+        return {"Id": "e"}
+
+    def inspect_container(self, _: str) -> dict[str, object]:
+        raise docker.errors.NotFound("it is not paused")
+
+    async def read(self, question: Any, *arguments: str, **options: object) -> Any:
+        return question(*arguments, **options)
+
+    async def open(self, *_: object) -> tuple[asyncio.StreamReader, Writer]:
+        self.reader = asyncio.StreamReader()
+        self._end()
+        return self.reader, Writer()
+
+
+FAILED = "OCI runtime exec failed: "
+FULL_TMP = f"{FAILED}write /tmp/runc-process592029128: no space left on device: unknown"
+OF_RUNC = "runc did not terminate successfully: exit status 255: unknown"
+
+
+@pytest.mark.parametrize(
+    "said",
+    [
+        FULL_TMP,
+        f"{FAILED}open /tmp/runc-process3957104287: read-only file system: unknown",
+        f"{FAILED}exec failed: write /run/moby/c/.e.pid: no space left on device: unknown",
+        f"{FAILED}{OF_RUNC}",
+        f"{FAILED}unable to retrieve OCI runtime error (unexpected EOF): {OF_RUNC}",
+        "failed to open stdout fifo: error creating fifo /run/e-stdout: no space left on device",
+    ],
+)
+def test_a_test_for_which_the_machine_has_no_room_says_nothing_of_the_container(said: str) -> None:
+    async def answer() -> tuple[bool, str]:
+        return await answered(Saying(f"{said}\r\n"))
+
+    with pytest.raises(RuntimeFailure) as caught:
+        run(answer())
+    failure = caught.value
+    assert (str(failure), failure.temporary, failure.no_room) == (f"{NO_ROOM}; {said}", True, True)
+
+
+@pytest.mark.parametrize(
+    "said",
+    [
+        "touch: /data/probe: no space left on device",
+        f'{FAILED}exec: "curl": executable file not found in $PATH: unknown',
+    ],
+)
+def test_a_full_volume_or_a_missing_program_fails_the_test(said: str) -> None:
+    async def answer() -> tuple[bool, str]:
+        return await answered(Saying(said))
+
+    assert run(answer()) == (False, said)
+
+
+def test_the_node_names_tests_without_room_until_they_run_or_their_containers_end() -> None:
+    async def troubles() -> list[str]:
+        engine = Saying(FULL_TMP)
+        checks, said = Checks(cast("Any", engine)), []
+        for engine.said, state in ((FULL_TMP, "running"), ("ill", "running"), (FULL_TMP, "exited")):
+            with suppress(RuntimeFailure):
+                await checks.ask("c", ("CMD", "ask"), TIMEOUT)
+            checks.keep([{"Id": "c", "State": state}])
+            said.append(checks.trouble)
+        return said
+
+    assert run(troubles()) == [NO_ROOM, "", ""]

@@ -8,6 +8,7 @@ from functools import partial
 import pytest
 
 from agent.probing import Prober
+from agent.runtime.base import RuntimeFailure, without_room
 from agent.runtime.fake import FakeRuntime
 from orb.ids import Millis, TaskId
 from orb.spec import Healthcheck
@@ -166,3 +167,32 @@ def test_a_start_with_slow_probes_has_as_much_time_as_under_docker(
         assert by_docker <= clock.monotonic() - began <= by_docker + timeout + 5
 
     run(main())
+
+
+class Full(FakeRuntime):
+    """Its machine has no room for the start of a health test."""
+
+    async def probe(
+        self, task: TaskId, test: Sequence[str], timeout_ms: Millis
+    ) -> tuple[bool, str]:
+        del task, test, timeout_ms
+        raise without_room(RuntimeFailure("no room", temporary=True))
+
+
+@pytest.mark.parametrize(
+    ("ready", "after"),
+    [(True, (True, False, "its health is unknown: no room")), (False, (False, True, ""))],
+)
+def test_a_full_disk_of_the_node_only_ends_a_task_that_was_never_ready(
+    *, ready: bool, after: tuple[bool, bool, str]
+) -> None:
+    async def main() -> tuple[bool, bool, str]:
+        clock = LoopClock()
+        prober = Prober(Full(clock), clock, TaskId(1), ready=ready)
+        prober.begin(clock.now())
+        asking = asyncio.ensure_future(prober.until_dead(CHECK, lambda: None))
+        await asyncio.sleep(100)
+        asking.cancel()
+        return prober.health.ready, prober.is_given_up, prober.remark
+
+    assert run(main()) == after

@@ -1,11 +1,12 @@
-"""Runs health tests in containers. Only an answer of the container counts: a slow engine or a
-paused container says nothing about its health."""
+"""Runs health tests in containers. Only an answer of the container counts: a slow engine, a
+paused container or a full disk of the machine says nothing about its health."""
 
 import asyncio
-from collections.abc import Awaitable, Mapping, Sequence
+import re
+from collections.abc import Awaitable, Iterable, Mapping, Sequence
 from typing import Any, Final, TypeVar
 
-from agent.runtime.base import RuntimeFailure
+from agent.runtime.base import RuntimeFailure, without_room
 from agent.runtime.connections import is_heard, judged
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.hooks import CONFLICT
@@ -22,8 +23,47 @@ QUICK_SECONDS: Final = 0.2
 """Most tests have ended by then, and the engine need not be asked whether they have begun."""
 SERVER_ERROR: Final = 500
 PAUSED: Final = "its container is paused"
+NO_ROOM: Final = (
+    "the Docker Engine cannot start health checks, probably because `/tmp` or `/run` of the node"
+    " is full or read-only: see `df` and `df -i` there"
+)
+_NO_ROOM: Final = re.compile(
+    r"(?:OCI runtime exec failed|failed to open std\w+ fifo): "
+    r".*(?:no space left on device|/runc-process\d+: |runc did not terminate successfully)"
+)
+"""What the engine writes in place of the output of a test if it cannot write the files for its
+start. The last cause is all that it knows if runc could not write its own log either."""
 
 _T = TypeVar("_T")
+
+
+class Checks:
+    """Runs health tests, and remembers the containers for whose tests the machine has no room.
+    Their tasks stay ready, so operators must learn it in another way."""
+
+    def __init__(self, engine: Engine) -> None:
+        self._engine = engine
+        self._unchecked: set[str] = set()
+
+    @property
+    def trouble(self) -> str:
+        """A message while the last test of a running container could not start; else empty."""
+        return NO_ROOM if self._unchecked else ""
+
+    def keep(self, listed: Iterable[Mapping[str, Any]]) -> None:
+        """Forget the containers that are not *listed* as running."""
+        self._unchecked &= {one["Id"] for one in listed if one["State"] == "running"}
+
+    async def ask(self, container: str, test: Sequence[str], within_ms: Millis) -> tuple[bool, str]:
+        """Run a test, as `ask` does."""
+        try:
+            result = await ask(self._engine, container, test, within_ms)
+        except RuntimeFailure as failure:
+            if failure.no_room:
+                self._unchecked.add(container)
+            raise
+        self._unchecked.discard(container)
+        return result
 
 
 def check_runs(found: Mapping[str, Any] | None) -> bool:
@@ -84,6 +124,8 @@ async def answer_of(running: Command, timeout_ms: Millis) -> tuple[bool, str]:
         code = await of_engine(running.wait())
     finally:
         await running.close()
+    if code and _NO_ROOM.match(answers[0]):
+        raise without_room(RuntimeFailure(f"{NO_ROOM}; {answers[0].strip()}", temporary=True))
     return code == 0, cause_in(answers[0]) or f"its health check exits with {code}"
 
 

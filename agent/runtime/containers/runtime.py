@@ -22,7 +22,7 @@ from agent.runtime.containers.engine_dns import inherited_dns
 from agent.runtime.containers.events import Events
 from agent.runtime.containers.firewall_rules import Rules
 from agent.runtime.containers.former_networks import FormerNetworks
-from agent.runtime.containers.health import ask, check_runs, listens, of_engine
+from agent.runtime.containers.health import Checks, check_runs, listens, of_engine
 from agent.runtime.containers.hidden_reach import HiddenReach
 from agent.runtime.containers.hooks import after_start, check_ended
 from agent.runtime.containers.host_config import (
@@ -111,7 +111,7 @@ class DockerRuntime:
         self._inspections, self._former = Inspections(), FormerNetworks(resolving, places)
         self._routes = DefaultRoutes(self._engine, owner.cluster, resolving, has.blocks.zones)
         self._unconnected = UnconnectedNetworks(ClusterNetworks(self._engine, owner.cluster))
-        self._ends = MissedEnds(self._engine)
+        self._ends, self._checks = MissedEnds(self._engine), Checks(self._engine)
         self._shown: dict[str, Running] = {}
         """The last inspection of each container; ended ones are not inspected again."""
         self._differing = self._pauses = ""
@@ -122,7 +122,7 @@ class DockerRuntime:
         rules, wider = (self._rules.trouble, self._rules.wider) if self._rules else ("", "")
         worst = self._volumes.trouble or rules or self._former.trouble or self._differing
         dangers = (self._conflicts.trouble, self._copies.trouble)
-        delays = (self._pauses, self._volumes.listing.trouble)
+        delays = (self._pauses, self._checks.trouble, self._volumes.listing.trouble)
         return "; also, ".join(filter(None, (*dangers, *delays, worst, wider)))
 
     async def facts(self) -> tuple[str, Sequence[str]]:
@@ -229,6 +229,7 @@ class DockerRuntime:
         self._images.keep(container["ImageID"] for container in found.values())
         self._former.keep(known)
         self._ends.keep(known)
+        self._checks.keep(found.values())
         self._copies.keep(found.values())
         split = await split_of(self._engine, self._owner, found.values())
         self._differing = split or trouble_of(found.values())
@@ -314,7 +315,7 @@ class DockerRuntime:
         if found is None or not check_runs(found):
             return False, "the container does not run"
         if test[0] != "TCP":
-            return await ask(self._engine, found["Id"], test, timeout_ms)
+            return await self._checks.ask(found["Id"], test, timeout_ms)
         port = int(test[1])
         if self._openings and self._openings.hears(found["Id"], port):
             return True, ""
