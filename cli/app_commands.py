@@ -21,7 +21,7 @@ from cli.other_tools import usual
 from cli.outages import despite_outage
 from cli.queries import KEPT_MAX, AppliedRelease, Failed, Query
 from cli.release_state import later_rollback, later_undo
-from cli.restores import check_not_restored
+from cli.restores import check_applied_again
 from cli.rollbacks import undos_that_also_scale, warn_of_rollback
 from cli.safe_output import outlast_readers
 from cli.scope import Scope, confirm, finish, timeout_option, with_scope, yes_option
@@ -250,11 +250,7 @@ async def _until_gone(client: "Client", environment: str, app: str) -> None:
             screen.say("done: all replicas have stopped")
             return
         if await despite_outage(lambda: client.services(services)):
-            await check_not_restored(
-                client,
-                f"the deletion of {app}",
-                lambda x: (x.kind, x.environment, x.app) == ("app.deleted", environment, app),
-            )
+            await check_applied_again(client, environment, app)
             screen.say(f"done: but {app} was applied again meanwhile, and runs")
             return
         if len(views) != told:

@@ -25,6 +25,30 @@ def test_down_fails_if_a_restore_brings_the_app_back(orbctl, cluster, order, exp
     assert (result.exit_code, result.stderr) == expected
 
 
+DELETED, APPLIED = an_event_view(kind="app.deleted"), an_event_view(kind="release.made")
+ELSEWHERE = an_event_view(kind="release.made", environment="prod")
+
+
+@pytest.mark.parametrize(
+    ("events", "is_lost"),
+    [
+        ([APPLIED, DELETED, RECOVERED, APPLIED], False),
+        ([DELETED, ELSEWHERE, RECOVERED, RECOVERED, APPLIED], False),
+        ([DELETED, RECOVERED, ELSEWHERE], True),
+        ([DELETED, APPLIED, RECOVERED], True),
+        ([DELETED, APPLIED, RECOVERED, APPLIED], True),
+        ([DELETED, RECOVERED, APPLIED, RECOVERED], True),
+        ([RECOVERED, APPLIED], True),
+    ],
+)
+def test_down_blames_only_a_restore_that_had_the_app(orbctl, cluster, events, is_lost):
+    cluster.services, cluster.replicas = [a_service_view()], [a_replica_view()]
+    cluster.events = events
+    result = orbctl("down", "shop", "-y", "--timeout", "1m")
+    expected = (1, LOST.format("deletion of shop")) if is_lost else (0, "")
+    assert (result.exit_code, result.stderr) == expected
+
+
 @pytest.mark.parametrize(("order", "said"), [(1, LOST.format("drain of n1")), (-1, ENDED)])
 def test_drain_names_what_has_ended_it(orbctl, cluster, order, said):
     def end(cluster):
