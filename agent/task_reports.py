@@ -296,9 +296,8 @@ async def _with_cause(
 ) -> str:
     state, message = end
     container = made.spec.container
-    is_killed = seen is not None and seen.exit_code == EXIT_KILLED
-    if made.desired is Desired.STOP and is_killed and outlasted:
-        signal = container.declared_stop_signal or "SIGTERM"
+    if made.desired is Desired.STOP and seen and seen.exit_code == EXIT_KILLED and outlasted:
+        signal = container.declared_stop_signal or seen.stop_signal or "SIGTERM"
         is_told = signal not in {"SIGKILL", "KILL", "9"} and container.stop_grace_period_ms
         return IGNORES.format(signal, container.stop_grace_period_ms / 1000) if is_told else message
     if state is not TaskState.FAILED or seen is None or not seen.exit_code:

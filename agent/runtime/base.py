@@ -61,6 +61,8 @@ class Running:
     """What it mounts from this machine: volumes and bound folders."""
     stop_grace_ms: Millis = STOP_GRACE_MS
     """The grace period with which it was created, for a stop without its assignment."""
+    stop_signal: str = ""
+    """The signal with which it was created, perhaps that of its image; empty: the default."""
     replica: ReplicaKey | None = None
     """The replica of its task; None: only its assignment tells. A container that cannot be
     inspected names it only if it has anonymous volumes."""

@@ -64,6 +64,16 @@ def test_a_task_that_had_to_be_killed_says_so() -> None:
     assert (said(137), said(143)) == (IGNORES.format("SIGTERM", grace), "")
 
 
+def test_a_killed_task_names_the_signal_of_its_image() -> None:
+    made = replace(an_assignment(1), desired=Desired.STOP)
+    ended = Running(task=TaskId(1), container_id="c", started=True, running=False, exit_code=137)
+    seen = replace(ended, stop_signal="SIGQUIT")
+
+    said = run(explained(FakeRuntime(LoopClock()), made, seen, (TaskState.STOPPED, "")))
+
+    assert said == IGNORES.format("SIGQUIT", made.spec.container.stop_grace_period_ms / 1000)
+
+
 def test_a_file_that_cannot_be_written_is_not_taken_for_a_program() -> None:
     class Said(FakeRuntime):
         async def logs(self, *_: object, **__: object) -> AsyncIterator[OutputLine]:

@@ -74,10 +74,9 @@ async def seen_of(
         raise docker.errors.NotFound("the container is being removed")
     await end_restarts(engine, inspected)
     await bar_start(engine, inspected)
-    stop_signal = str(inspected["Config"].get("StopSignal") or "")
     running = running_of(inspected, task, address, healthcheck)
     is_limited = bool(inspected["HostConfig"].get("Memory"))
-    return await with_cause(engine, running, stop_signal, is_limited=is_limited)
+    return await with_cause(engine, running, running.stop_signal, is_limited=is_limited)
 
 
 def running_of(
@@ -110,6 +109,7 @@ def running_of(
             str(mount["Source"]) for mount in inspected.get("Mounts") or () if mount.get("Source")
         ),
         stop_grace_ms=grace_ms_of(inspected["Config"]),
+        stop_signal=str(inspected["Config"].get("StopSignal") or ""),
         replica=replica_of(inspected),
     )
 
