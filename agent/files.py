@@ -115,14 +115,16 @@ class DiskFiles:
     def _put(self, assignment: Assignment, contents: Mapping[str, bytes]) -> None:
         grants = assignment.spec.container.files
         _check(grants, self._places)
-        try:
-            for grant, path in self._places.files(assignment.task, grants):
+        for grant, path in self._places.files(assignment.task, grants):
+            try:
                 if grant.digest in contents and not _is_whole(path, grant):
                     own_folder(path.parent)
                     _write(path, contents[grant.digest], grant)
-        except OSError as error:
-            why = f"cannot write its configs and secrets: {error}"
-            raise without_room(RuntimeFailure(why)) from error
+            except OSError as error:
+                if error.errno and not error.filename:  # secrets are not on the agent's disk
+                    error.filename = str(path.parent.parent)
+                why = f"cannot write its configs and secrets: {error}"
+                raise without_room(RuntimeFailure(why)) from error
 
     async def remove(self, task: TaskId) -> None:
         """Remove the files of the task."""

@@ -2,6 +2,7 @@
 
 import grp
 import os
+import resource
 from dataclasses import replace
 from pathlib import Path
 
@@ -99,6 +100,20 @@ async def test_another_node_may_write_what_this_disk_does_not_take(tmp_path: Pat
     with pytest.raises(RuntimeFailure, match="cannot write its configs and secrets") as caught:
         await store.put(task(CONFIG), CONTENTS)
     assert caught.value.path_missing
+
+
+async def test_a_write_that_fails_names_the_folder(tmp_path: Path) -> None:
+    store, places = a_store(tmp_path)
+    limits = resource.getrlimit(resource.RLIMIT_FSIZE)
+    resource.setrlimit(resource.RLIMIT_FSIZE, (1, limits[1]))
+    try:
+        with pytest.raises(RuntimeFailure) as caught:
+            await store.put(task(CONFIG), CONTENTS)
+    finally:
+        resource.setrlimit(resource.RLIMIT_FSIZE, limits)
+    assert str(caught.value) == (
+        f"cannot write its configs and secrets: [Errno 27] File too large: '{places.configs}'"
+    )
 
 
 async def test_tasks_that_start_together_create_the_same_folders(
