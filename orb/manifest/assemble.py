@@ -1,7 +1,9 @@
 """Combines several files into one tree: inserts variables, resolves `include` and `extends`, merges
 files."""
 
+import os
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final
@@ -122,7 +124,7 @@ class Assembly:
                 return None
             node = settings["path"].node
         paths = [
-            origin.folder / text
+            _beside(origin.folder, text)
             for text, place in values.texts(node, "`include`")
             if self._is_local(text, place)
         ]
@@ -131,7 +133,7 @@ class Assembly:
         folder = paths[0].parent
         entry = settings.get("project_directory")
         if entry and (named := values.text(entry.node, "`project_directory`")):
-            folder = origin.folder / named
+            folder = _beside(origin.folder, named)
         variables = self._variables(settings, folder, origin, values)
         inner = Origin(folder, variables, (*origin.chain, paths[0].absolute()))
         found = self.model(self.documents(paths, node.place), inner)
@@ -164,7 +166,7 @@ class Assembly:
         listed: list[tuple[Path, Place | None]] = []
         if "env_file" in settings:
             node = settings["env_file"].node
-            listed = [(origin.folder / t, p) for t, p in values.texts(node, "`env_file`")]
+            listed = [(_beside(origin.folder, t), p) for t, p in values.texts(node, "`env_file`")]
         if not listed and self.files.has_variables(folder / ".env"):
             listed = [(folder / ".env", None)]
         found: dict[str, str] = {}
@@ -301,7 +303,7 @@ class Assembly:
     def _file_services(
         self, file: str, place: Place, origin: Origin
     ) -> tuple[Mapping[str, Entry], Origin] | None:
-        path = origin.folder / file
+        path = _beside(origin.folder, file)
         if not self._is_local(file, place):
             return None
         project = origin.project or origin.folder
@@ -319,6 +321,17 @@ class Assembly:
             for name, entry in services_in(root).items()
         }
         return None if root is None else (services, inner)
+
+
+def _beside(folder: Path, text: str) -> Path:
+    """A path of a file in *folder*. As in Compose, `..` after a link is the folder with the link,
+    unless only the parent of its target has that path."""
+    path = folder / text
+    plain = Path(os.path.normpath(path))
+    with suppress(OSError, ValueError):
+        if plain.exists() and os.path.realpath(plain) != os.path.realpath(path):
+            return plain
+    return path
 
 
 def _with_directives(merged: Node, own: Node) -> Node:

@@ -39,9 +39,10 @@ def merge(base: Node, over: Node, where: Where, problems: Problems) -> Node:
     """*base* overridden by *over*; if the types do not match, report that and keep *base*."""
     if over.directive is Directive.OVERRIDE or base.directive is Directive.RESET:
         return over
-    rule = rule_for(where)
-    if rule is not None:
-        return rule(base, over, where, problems)
+    return (rule_for(where) or _by_form)(base, over, where, problems)
+
+
+def _by_form(base: Node, over: Node, where: Where, problems: Problems) -> Node:
     if is_null(over):
         return base
     if is_null(base):
@@ -222,6 +223,25 @@ def _unique(
     return rule
 
 
+def _declared(base: Node, over: Node, where: Where, problems: Problems) -> Node:
+    """A volume, network or secret. Compose lets a `name` replace an earlier `external: {name: …}`.
+    That is refused: apps have run with the earlier one, so either choice may be the wrong data."""
+    if not (isinstance(base, MapNode) and isinstance(over, MapNode)):
+        return _by_form(base, over, where, problems)
+    external, new = base.entries.get("external"), over.entries.get("name")
+    inner = external.node.entries if external and isinstance(external.node, MapNode) else {}
+    if (old := inner.get("name")) and new and "external" not in over.entries:
+        is_kept = is_null(new.node) or word_of(new.node) == word_of(old.node)
+        if new.node.directive is Directive.RESET or not is_kept:
+            problems.error(
+                new.key_place,
+                f"this `name` cannot replace that below `external` in {old.key_place}",
+                "Write `external: true` there, with `name` beside it. If the app has run, it has "
+                "used the name there.",
+            )
+    return merge_maps(base, over, where, problems)
+
+
 def _ingress(base: Node, over: Node, where: Where, problems: Problems) -> Node:
     """One rule or several; the last one for a host and path applies."""
     first, second = (ListNode(side.place, _list(side)) for side in (base, over))
@@ -294,6 +314,8 @@ def rule_for(where: Where) -> Rule | None:
         if below[0] == "networks" and len(below) == 3:
             below = (below[0], EVERY, below[2])
         return _SERVICE_RULES.get(below)
+    if len(where) == 2 and where[0] in {"networks", "secrets", "volumes"}:
+        return _declared
     return _TOP_RULES.get((*where[:1], *where[2:]))
 
 

@@ -149,6 +149,19 @@ def _place(file: str, mark: object) -> Place:
     return Place(file, line + 1, column + 1)
 
 
+def _loses_tag(anchored: Node, own: Node | None) -> bool:
+    """Whether *own* keeps earlier values that a tag in the *anchored* node removes."""
+    if own is not None and (isinstance(own, Scalar) or own.directive is not Directive.NONE):
+        return False
+    if anchored.directive is not Directive.NONE:
+        return True
+    inner = own.entries if isinstance(own, MapNode) else {}
+    return isinstance(anchored, MapNode) and any(
+        _loses_tag(entry.node, inner[name].node if name in inner else None)
+        for name, entry in anchored.entries.items()
+    )
+
+
 @dataclass(slots=True)
 class _Composer:
     """Builds the tree from events, and counts the values, including those that aliases repeat."""
@@ -193,11 +206,11 @@ class _Composer:
             while not isinstance(inner := next(self.events), yaml.SequenceEndEvent):
                 items.append(self._node(inner, depth + 1))
             return ListNode(place, tuple(items), directive)
-        return MapNode(place, self._entries(depth), directive)
+        return MapNode(place, self._entries(depth, directive), directive)
 
-    def _entries(self, depth: int) -> dict[str, Entry]:
+    def _entries(self, depth: int, directive: Directive) -> dict[str, Entry]:
         entries: dict[str, Entry] = {}
-        merged: Node | None = None
+        merged: Entry | None = None
         while not isinstance(event := next(self.events), yaml.MappingEndEvent):
             key = self._node(event, depth + 1)
             value = self._node(next(self.events), depth + 1)
@@ -208,12 +221,32 @@ class _Composer:
             if name in entries or (is_merge and merged is not None):
                 self._refuse_duplicate(name, key.place, entries.get(name))
             elif is_merge:
-                merged = value
+                merged = Entry(key.place, value)
             else:
                 entries[name] = Entry(key.place, value)
         if merged is not None:
-            self._merge(entries, merged)
+            if directive is Directive.NONE:
+                self._warn_of_lost_tags(entries, merged)
+            self._merge(entries, merged.node)
         return entries
+
+    def _warn_of_lost_tags(self, entries: dict[str, Entry], merged: Entry) -> None:
+        """Compose applies all tags of a single anchor. Doing so would take mounts from running
+        apps."""
+        if not isinstance(source := merged.node, MapNode):
+            return
+        places = [merged.key_place] if source.directive is not Directive.NONE else []
+        places += [
+            own.key_place
+            for name, own in entries.items()
+            if name in source.entries and _loses_tag(source.entries[name].node, own.node)
+        ]
+        message = (
+            "unlike in Compose, the `!reset` or `!override` of the anchor does not apply here: "
+            "values of earlier files stay"
+        )
+        for place in places:
+            self.problems.warn(place, message, "Repeat the tag here.")
 
     def _refuse_duplicate(self, name: str, place: Place, first: Entry | None) -> None:
         where = f", first in line {first.key_place.line}" if first else ""
