@@ -227,7 +227,7 @@ class Server:
                         "lag": measure_lag(self._clock),
                         "watchdog": self._manager.feed_watchdog(self._clock),
                         "status": tell_status(self._config, self._log, self._manager),
-                        "open files": watch_open_files(self._log, self._clock),
+                        "open files": watch_open_files(self._log, self._state, self._clock),
                         "hangs": hangs.run(self._log.status, self._clock),
                         "unreached leader": self._unreached.run(self._log.take_over),
                         "second cluster": stop_if_second(self._log, self._state),
