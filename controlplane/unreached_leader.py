@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from controlplane.raft.log import LogStatus, Role
-from controlplane.state.tables import State
+from controlplane.state.tables import Node, State
 from orb.clock import Clock
 from orb.ids import NodeName, ServerName
 from orb.lifecycle import NodeStatus
@@ -73,8 +73,9 @@ class UnreachedLeader:
             if not self._failures:
                 continue
             status, nodes = self._status(), self._state.nodes.values()
-            outside = self._count_outside(status)
-            if outside >= max(1, sum(node.status is NodeStatus.READY for node in nodes)):
+            ready = [node for node in nodes if node.status is NodeStatus.READY]
+            outside = self._count_outside(status, counts_down=not ready)
+            if outside >= max(1, len(ready)) and self._can_reconnect(ready):
                 log.warning(
                     "nodes cannot connect to the leader: this server tries to take over",
                     leader=status.leader,
@@ -86,14 +87,20 @@ class UnreachedLeader:
                 await self._clock.sleep(pause_s)
                 pause_s = min(2 * pause_s, PAUSE_S_MAX)
 
+    def _can_reconnect(self, nodes: Collection[Node]) -> bool:
+        """A session outlives the certificate of its node, but not a change of leader."""
+        now = self._clock.now()
+        return all(one.certificate_ends is None or one.certificate_ends > now for one in nodes)
+
     def _leader_address(self, status: LogStatus) -> str | None:
         """None unless this server follows a leader and may vote."""
         if status.role is not Role.FOLLOWER or status.leader is None or not status.quorum:
             return None
         return self._addresses(status).get(status.leader)
 
-    def _count_outside(self, status: LogStatus) -> int:
-        """The nodes that the leader misses, and whose agents keep failing to connect to it."""
+    def _count_outside(self, status: LogStatus, *, counts_down: bool) -> int:
+        """The nodes that the leader misses, and whose agents keep failing to connect to it. Those
+        that are down have lost their tasks already, while ready ones may not reach this server."""
         nodes, since_s = self._state.nodes, self._clock.monotonic() - FORGET_AFTER_S
         self._failures = {
             name: one
@@ -104,4 +111,8 @@ class UnreachedLeader:
         if self._leader_address(status) is None:
             return 0
         for_s = FAILS_FOR_S + FAILS_FOR_PER_NODE_S * len(nodes)
-        return sum(one.last_s - one.first_s >= for_s for one in self._failures.values())
+        return sum(
+            one.last_s - one.first_s >= for_s
+            for name, one in self._failures.items()
+            if counts_down or nodes[name].status is not NodeStatus.DOWN
+        )

@@ -269,8 +269,8 @@ BUGS = (
     Bug(
         "one-node-deposes-the-leader",
         "controlplane/unreached_leader.py",
-        "if outside >= max(1, sum(node.status is NodeStatus.READY for node in nodes)):",
-        "if outside:",
+        "if outside >= max(1, len(ready)) and",
+        "if outside and",
         "tests/test_unreached_leader.py",
     ),
 )

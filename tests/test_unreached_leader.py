@@ -15,7 +15,14 @@ from tests.virtual_time import LoopClock, run
 FOLLOWING = replace(an_agreement(), role=Role.FOLLOWER)
 ADDRESSES = {"s1": "leader:7400", "s2": "other:7400"}
 LEADER = [ADDRESSES["s1"]]
-STATUSES = {"r": NodeStatus.READY, "s": NodeStatus.SUSPECT, "d": NodeStatus.DOWN}
+NODES = {
+    "r": {"status": NodeStatus.READY},
+    "e": {"status": NodeStatus.READY, "certificate_ends": 1},
+    "v": {"status": NodeStatus.READY, "certificate_ends": 2**60},
+    "s": {"status": NodeStatus.SUSPECT},
+    "d": {"status": NodeStatus.DOWN, "certificate_ends": 1},
+}
+"""Ready; ready with an expired or a valid certificate; suspect; down."""
 
 
 def attempts(nodes, callers=1, *, says=lambda _: LEADER, status=lambda _: FOLLOWING, seconds=30):
@@ -23,7 +30,7 @@ def attempts(nodes, callers=1, *, says=lambda _: LEADER, status=lambda _: FOLLOW
     The first *callers* call every 3 s with what *says* returns for that second, unless it is None.
     """
     clock, tried = LoopClock(), []
-    state = a_state_with(*(a_node(f"n{at}", status=STATUSES[one]) for at, one in enumerate(nodes)))
+    state = a_state_with(*(replace(a_node(f"n{at}"), **NODES[one]) for at, one in enumerate(nodes)))
     follower = UnreachedLeader(lambda: status(clock.monotonic()), lambda _: ADDRESSES, state, clock)
 
     async def call():
@@ -43,7 +50,7 @@ def attempts(nodes, callers=1, *, says=lambda _: LEADER, status=lambda _: FOLLOW
     [
         ("s", 1, [7]),
         ("ssr", 2, [7]),
-        ("drd", 1, [7]),
+        ("srd", 1, [7]),
         ("srr", 1, []),
         ("sss", 0, []),
         ("r", 1, []),
@@ -53,6 +60,16 @@ def attempts(nodes, callers=1, *, says=lambda _: LEADER, status=lambda _: FOLLOW
 )
 def test_at_least_as_many_nodes_must_be_outside_as_the_leader_hears(nodes, callers, tried):
     assert attempts(nodes, callers) == tried
+
+
+@pytest.mark.parametrize(("nodes", "tried"), [("ddr", []), ("sdrr", []), ("dds", [7])])
+def test_no_ready_node_is_put_at_risk_for_nodes_that_are_down(nodes, tried):
+    assert attempts(nodes, 2) == tried
+
+
+@pytest.mark.parametrize(("nodes", "tried"), [("sse", []), ("ssvd", [7])])
+def test_the_leader_stays_while_a_ready_node_could_not_connect_again(nodes, tried):
+    assert attempts(nodes, 2) == tried
 
 
 @pytest.mark.parametrize(
