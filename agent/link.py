@@ -11,6 +11,7 @@ from google.protobuf.message import Message
 
 from agent.last_certificate import LastCertificate
 from agent.own_certificate import OwnCertificate
+from orb.errors import NotLeader
 from orb.logs import Logger
 from orb.tls import TO_SERVERS, Credentials
 from orb.v1 import agent_pb2 as pb
@@ -30,6 +31,7 @@ STREAMS_IDLE_MS: Final = 5_000
 """That connection is closed when it has had no stream for this long: it has no pings then, so a
 firewall may forget it. The idle timeout of gRPC would close it only the first time."""
 LEADER_KEY: Final = "orb-leader"
+ERROR_KEY: Final = "orb-error"
 STREAM_KEY: Final = "orb-stream"
 CHECK_DATES: Final = "check the dates of the certificates, and the clocks of the servers"
 
@@ -95,6 +97,8 @@ class LinkBroken(Exception):
         """The leader, if the server named it."""
         self.refused = refused
         """The connection was refused: an immediate retry is cheap."""
+        self.is_from_leader = False
+        """The server has given another reason than that it does not lead."""
 
 
 class LinkDenied(LinkBroken):
@@ -326,13 +330,13 @@ class _Call(Exchange[Sent, Received]):
     async def _why_over(self) -> LinkBroken:
         """The reason that the server gave for the end of the call."""
         metadata, details = await self._call.trailing_metadata(), await self._call.details()
-        return LinkBroken(in_words(details or _CLOSED), leader=_leader(metadata))
+        return _explained(LinkBroken(in_words(details or _CLOSED)), metadata)
 
 
 def _broken(error: grpc.aio.AioRpcError) -> LinkBroken:
     reason = in_words(error.details() or error.code().name)
     kind = LinkDenied if error.code() is grpc.StatusCode.PERMISSION_DENIED else LinkBroken
-    return kind(reason, leader=_leader(error.trailing_metadata()), refused=_REFUSED in reason)
+    return _explained(kind(reason, refused=_REFUSED in reason), error.trailing_metadata())
 
 
 def in_words(reason: str) -> str:
@@ -344,9 +348,12 @@ def in_words(reason: str) -> str:
     return next((words for said, words in _DATES.items() if said in reason), reason)
 
 
-def _leader(metadata: object) -> str:
-    pairs = cast("Iterable[tuple[str, str | bytes]]", metadata or ())
-    return next((str(value) for key, value in pairs if key == LEADER_KEY), "")
+def _explained(broken: LinkBroken, metadata: object) -> LinkBroken:
+    """Add what the server has said in the *metadata* that ended the call."""
+    said = dict(iter(cast("Iterable[tuple[str, str | bytes]]", metadata or ())))
+    broken.leader = str(said.get(LEADER_KEY, ""))
+    broken.is_from_leader = said.get(ERROR_KEY) not in {None, NotLeader.__name__}
+    return broken
 
 
 def _serialize(message: Message) -> bytes:

@@ -83,13 +83,33 @@ class NamedServers:
         self._configured, self._probe = configured, probe
         self._results: dict[str, bool] = {}
         self._probing: set[str] = set()
-        self.unreached: list[str] = []
-        """The addresses at which the last attempt made no connection."""
+        self._unreached: list[str] = []
+        self._leader = ""
+        """The address that was last named as that of the leader."""
+        self._met = ""
+        """The same when a leader last refused this agent or kept it waiting, since its last
+        session. That may have been at another address, as behind a load balancer or NAT."""
+
+    @property
+    def unreached(self) -> list[str]:
+        """The addresses at which the last attempt made no connection, except that of a leader that
+        was reached in another way."""
+        return [one for one in self._unreached if one != self._met]
+
+    def note_no_session(self, named: str = "", *, may_lead: bool) -> None:
+        """Record an attempt at a server that has *named* the leader, or that *may_lead* itself."""
+        self._leader = named or self._leader
+        if may_lead:
+            self._met = self._leader
+
+    def note_session(self) -> None:
+        """Record that a session has begun."""
+        self._leader = self._met = ""
 
     def note_attempt(self, address: str, *, has_connected: bool) -> None:
         """Record whether a session or a probe has connected to this address."""
-        others = [one for one in self.unreached if one != address]
-        self.unreached = others if has_connected else [*others, address][-UNREACHED_MAX:]
+        others = [one for one in self._unreached if one != address]
+        self._unreached = others if has_connected else [*others, address][-UNREACHED_MAX:]
 
     async def reachable(self, addresses: Sequence[str], group: asyncio.TaskGroup) -> list[str]:
         """Those that are worth an attempt now. The others are probed in *group*."""

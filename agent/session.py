@@ -68,13 +68,11 @@ class Session:
         self._addresses = list(parts.addresses)
         parts.chance.shuffle(self._addresses)
         self._told: tuple[str, ...] = ()
-        """The addresses that the last server named. They are tried if no configured one answers:
-        the servers may have been replaced while this agent ran."""
+        """Those that the last server named, for when the configured ones were replaced."""
         self._named = NamedServers(parts.addresses, parts.probe)
         self._detours = 0
         """How often a leader was named but not tried, since the last session."""
-        self._turn = 0
-        self._failures = 0
+        self._turn = self._failures = 0
         self._refused = False
         self._is_off = False
         """Whether the last attempt got no connection, as to a machine that is off."""
@@ -155,6 +153,7 @@ class Session:
             return self._after_break(address, link, broken)
         except TimeoutError:
             self._patience.timed_out(address)
+            self._named.note_no_session(may_lead=link is not None and link.is_connected())
             self._note_failure(address, "it does not answer")
         except (Gap, OrbError) as error:
             self._patience.failed()
@@ -173,6 +172,7 @@ class Session:
         self._parts.meshing.end(is_denied=isinstance(broken, LinkDenied))
         is_after_timeout = self._patience.silences > 0
         self._patience.failed(broken.leader)
+        self._named.note_no_session(broken.leader, may_lead=broken.is_from_leader)
         is_hint = broken.leader not in {"", address, self._failed}
         if is_hint or (link is not None and link.fall_back()):
             return broken.leader if is_hint else address
@@ -188,8 +188,7 @@ class Session:
         parts, facts = self._parts, self._parts.machine.facts
         call = link.session()
         streams = Streams(link, parts.runtime, parts.images, parts.clock, self._execs)
-        intake, self._witness = Intake(), Witness()
-        self._heartbeats = Heartbeats(self._parts.chance)
+        intake, self._witness, self._heartbeats = Intake(), Witness(), Heartbeats(parts.chance)
         try:
             async with self._patience.limit(address, link.is_connected):
                 await self._send_hello(call, facts)
@@ -198,6 +197,7 @@ class Session:
                 self._check_cluster(first.welcome)
             self.server, self._unanswered, self._detours = address, 0, 0
             self._patience.succeeded()
+            self._named.note_session()
             await run_until_first_ends(
                 streams.run(),  # first, so that it is ready when the server requests a stream
                 self._send_changes(link, call, facts, intake),
@@ -233,6 +233,7 @@ class Session:
         try:
             accept(self._parts.cluster, welcome.cluster, welcome.recoveries)
         except Conflict as refusal:
+            self._named.note_no_session(may_lead=True)
             if isinstance(refusal, LeftOver):
                 self._wait_max_ms = RETRY_LEFT_OVER_MS
             if not self._has_warned_of_cluster:  # warn at once, then as often as of other failures
@@ -389,8 +390,7 @@ class Session:
         self._unanswered += 1
         self._named.doubt(address)
         log.debug("a session failed", server=address, why=why)
-        now = self._parts.clock.monotonic()
-        if now - self._warned_at >= WARN_EVERY_MS / 1000:
+        if (now := self._parts.clock.monotonic()) - self._warned_at >= WARN_EVERY_MS / 1000:
             self._warned_at = now
             log.warning("not connected: trying the next server", server=address, why=why)
 

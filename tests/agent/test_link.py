@@ -128,6 +128,29 @@ def test_a_server_that_does_not_lead_names_the_one_that_does(tmp_path: Path) -> 
     with_server(tmp_path, session, story)
 
 
+@pytest.mark.parametrize(
+    ("error", "is_from_leader"), [("Unavailable", True), ("NotLeader", False), ("", False)]
+)
+def test_a_refusal_tells_whether_it_is_that_of_a_leader(
+    tmp_path: Path, error: str, *, is_from_leader: bool
+) -> None:
+    async def session(_requests: AsyncIterator[pb.AgentMessage], context: Context) -> None:
+        metadata = (("orb-error", error),) if error else ()
+        await context.abort(grpc.StatusCode.UNAVAILABLE, "no", metadata)
+
+    async def story(address: str, certificates: Path, _servicer: Servicer) -> None:
+        link = dial_with(certificates)(address)
+        call = link.session()
+        with pytest.raises(LinkBroken) as received:
+            await call.receive()
+        with pytest.raises(LinkBroken) as sent:
+            await call.send(HEARTBEAT)
+        assert [received.value.is_from_leader, sent.value.is_from_leader] == [is_from_leader] * 2
+        await link.close()
+
+    with_server(tmp_path, session, story)
+
+
 def test_a_server_that_refuses_the_machine_denies_the_link(tmp_path: Path) -> None:
     async def session(_requests: AsyncIterator[pb.AgentMessage], context: Context) -> None:
         await context.abort(grpc.StatusCode.PERMISSION_DENIED, "another machine is n1")

@@ -23,7 +23,8 @@ DOWN_SECONDS = (RECONNECT_MS + DOWN_AFTER_MS) / 1000
 
 class Site:
     """Servers named 0, 1 and so on. A letter gives the state of each: it leads (L), follows (f),
-    refuses connections (r), refuses the certificate (c), or its machine is off (-)."""
+    refuses connections (r), refuses the certificate (c), or its machine is off (-). Or it is
+    connected, and refuses the session (n), knows no leader (k), or is too busy to answer (b)."""
 
     def __init__(self, states: str, configured: Sequence[str]) -> None:
         self.states, self.members = states, [str(number) for number in range(len(states))]
@@ -36,12 +37,17 @@ class Site:
 
     def dial(self, address: str) -> FakeLink:
         link, state = self.servers.dial(address), self.states[int(address)]
-        link.connected = state in "Lf"
+        link.connected = state in "Lfnkb"
+        refusal = LinkBroken("changes were lost")
+        refusal.is_from_leader = True
         welcome = pb.ServerMessage(welcome=pb.Welcome(servers=self.members))
         leader = str(self.states.index("L")) if "L" in self.states else self.named
         seconds, answer = {
             "L": (0, welcome),
             "f": (0, LinkBroken("not I", leader=leader)),
+            "n": (0, refusal),
+            "k": (0, LinkBroken("no leader")),
+            "b": (1000, welcome),
             "r": (0, LinkBroken("refused", refused=True)),
             "c": (0, LinkBroken("closed")),
             "-": (CONNECT_SECONDS, LinkBroken("no connection")),
@@ -168,3 +174,23 @@ def test_followers_are_told_of_a_leader_that_accepts_no_connection(leader: str, 
         assert last_hello() == []
 
     assert site.play(story) == "2"
+
+
+@pytest.mark.parametrize(("state", "told"), [("n", []), ("b", []), ("k", ["0"])])
+def test_a_leader_that_is_reached_at_another_address_is_not_reported(state: str, told: list[str]):
+    site = Site("-Lff", "123")
+
+    async def last_hellos(named: str, states: str) -> list[list[str]]:
+        site.states, site.named = states, named
+        site.break_session()
+        await asyncio.sleep(200)
+        calls = [link.call for link in site.servers.links if link.address in "23"]
+        return [list(call.sent[0].hello.unreached) for call in calls[-4:]]
+
+    async def story() -> None:
+        assert await last_hellos("0", f"-{state}ff") == [told] * 4
+        site.states = "-Lff"
+        await asyncio.sleep(200)
+        assert await last_hellos("0", "-fff") == [["0"]] * 4
+
+    site.play(story)
