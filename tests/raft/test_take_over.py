@@ -16,11 +16,11 @@ def test_a_follower_takes_over(has_third):
     assert leader_of(world) is follower
 
 
-def test_the_leader_and_a_follower_with_a_full_disk_start_no_election():
-    world, leader, follower, _ = idle()
-    term, follower.server.disk_full = leader.server.term, True
-    leader.server.take_over()
-    follower.server.take_over()
+def test_the_leader_a_removed_server_and_one_with_a_full_disk_start_no_election():
+    world, leader, full, removed = idle()
+    term, full.server.disk_full, removed.server.removed = leader.server.term, True, True
+    for host in (leader, full, removed):
+        host.server.take_over()
     world.run(0.4)
     assert (leader_of(world), leader.server.term) == (leader, term)
 
