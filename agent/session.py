@@ -11,20 +11,21 @@ from agent.cluster import accept
 from agent.execs import Execs
 from agent.heartbeats import Heartbeats
 from agent.intake import TASKS_PER_NODE_MAX, Gap, Intake, WholeSet
-from agent.link import Exchange, Link, LinkBroken, LinkDenied
+from agent.link import Link, LinkBroken, LinkDenied
 from agent.named_servers import NamedServers
 from agent.patience import Patience
 from agent.session_parts import SessionParts
+from agent.session_sender import Outdated, SessionCall, SessionSender
 from agent.streams import STREAMS, Streams
 from agent.witness import Witness
-from orb.concurrency import run_until_first_ends, run_until_set
+from orb.concurrency import run_until_first_ends
 from orb.errors import Conflict, OrbError
 from orb.logs import Logger
 from orb.recoveries import LeftOver
 from orb.v1 import agent_pb2 as pb
 from orb.v1 import types_pb2
 from orb.wire import to_message
-from orb.work import HEARTBEAT_EVERY_MS, NodeFacts
+from orb.work import NodeFacts
 
 RETRY_FIRST_MS: Final = 200
 """The longest first wait before the next server is tried; it doubles, and is partly random."""
@@ -44,19 +45,10 @@ load balancer, each attempt may reach it. After so many, there is probably none.
 RETRY_BUSY_MS: Final = 2_000
 """The longest wait after a first timeout; it doubles while no server answers."""
 BUSY_DOUBLINGS_MAX: Final = 3
-SEND_SECONDS: Final = 10.0
-"""A server that accepts no message for this long is replaced by the next one."""
-REPORTS_GATHER_MS: Final = 10
-"""Reports wait this long for others, to be sent in one message."""
 WARN_EVERY_MS: Final = 30_000
 """The interval of log messages while no server answers."""
 
-SessionCall = Exchange[pb.AgentMessage, pb.ServerMessage]
 log = Logger("session")
-
-
-class _Outdated(Exception):
-    """The session must begin again, for the given reason."""
 
 
 class Session:
@@ -68,7 +60,8 @@ class Session:
         self._addresses = list(parts.addresses)
         parts.chance.shuffle(self._addresses)
         self._told: tuple[str, ...] = ()
-        """Those that the last server named, for when the configured ones were replaced."""
+        """The addresses that the last server named. They are tried if no configured one answers:
+        the servers may have been replaced while this agent ran."""
         self._named = NamedServers(parts.addresses, parts.probe)
         self._detours = 0
         """How often a leader was named but not tried, since the last session."""
@@ -146,7 +139,7 @@ class Session:
             await self._exchange(link, address)
             self._patience.failed()
             self._note_failure(address, "it closed the session")
-        except _Outdated as reason:
+        except Outdated as reason:
             log.info(f"{reason}: reconnecting")
             return address
         except LinkBroken as broken:
@@ -188,7 +181,9 @@ class Session:
         parts, facts = self._parts, self._parts.machine.facts
         call = link.session()
         streams = Streams(link, parts.runtime, parts.images, parts.clock, self._execs)
-        intake, self._witness, self._heartbeats = Intake(), Witness(), Heartbeats(parts.chance)
+        intake, self._witness = Intake(), Witness()
+        self._heartbeats = Heartbeats(parts.chance)
+        sender = SessionSender(parts, self._heartbeats, self._witness)
         try:
             async with self._patience.limit(address, link.is_connected):
                 await self._send_hello(call, facts)
@@ -200,7 +195,7 @@ class Session:
             self._named.note_session()
             await run_until_first_ends(
                 streams.run(),  # first, so that it is ready when the server requests a stream
-                self._send_changes(link, call, facts, intake),
+                sender.run(link, call, facts, intake),
                 self._receive(link, call, first, intake, streams),
                 self._parts.former_volumes.run(),
                 self._witness.run(),
@@ -243,75 +238,6 @@ class Session:
         self._wait_max_ms = RETRY_MAX_MS
         self._told = tuple(welcome.servers) or self._told
         self._parts.former_volumes.add(welcome.lost_volumes, is_reinstalled=is_new)
-
-    async def _send_changes(
-        self, link: Link, call: SessionCall, facts: NodeFacts, intake: Intake
-    ) -> None:
-        """Send reports as they arrive, heartbeats, and the facts when they change."""
-        clock, reporter = self._parts.clock, self._parts.reporter
-        beat_at = clock.monotonic()
-        while True:
-            if reporter.needs_new_session:
-                raise _Outdated("the runtime has ended tasks without a record")
-            now = clock.monotonic()
-            if now >= beat_at:
-                await self._send_heartbeat(call, intake.version)
-                beat_at = max(beat_at, now - HEARTBEAT_EVERY_MS / 1000) + HEARTBEAT_EVERY_MS / 1000
-                if await link.is_outdated():
-                    raise _Outdated("the certificate was renewed")
-                await link.close_idle(now)
-            facts = await self._send_facts(call, facts)
-            if not await run_until_set(
-                reporter.wake, clock.sleep(max(0.0, beat_at - clock.monotonic()))
-            ):
-                await clock.sleep(REPORTS_GATHER_MS / 1000)
-            await self._send_reports(call)
-            while digests := self._parts.contents.questions():
-                await _send(call, pb.AgentMessage(needs=pb.Needs(digests=digests)))
-            for question in self._parts.images.questions():
-                await _send(call, question)
-            await self._send_measurements(call)
-
-    async def _send_heartbeat(self, call: SessionCall, version: int) -> None:
-        if not self._heartbeats.is_due():
-            return
-        used = to_message(self._parts.machine.usage(self._parts.duties.count), types_pb2.Usage)
-        beat = pb.Heartbeat(usage=used, version=version, sent_at=self._parts.clock.now())
-        await _send(call, pb.AgentMessage(heartbeat=beat))
-
-    async def _send_reports(self, call: SessionCall) -> None:
-        """Send the reports of tasks."""
-        while reports := self._parts.reporter.take():
-            messages = [to_message(report, types_pb2.Report) for report in reports]
-            await _send(call, pb.AgentMessage(reports=pb.Reports(reports=messages)))
-            if any(report.ready for report in reports):
-                self._parts.metrics.soon.set()
-
-    async def _send_measurements(self, call: SessionCall) -> None:
-        """Send the version of the applied routes, the request counts, and other observations."""
-        if (reached := self._witness.news()) is not None:
-            await _send(call, pb.AgentMessage(reached=reached))
-        if (seen := self._parts.network.news()) is not None:
-            await _send(call, pb.AgentMessage(seen=to_message(seen, types_pb2.Seen)))
-        traffic, waiting = self._parts.network.traffic(), self._parts.network.waiting()
-        if traffic or waiting:
-            keys = [to_message(one, types_pb2.ServiceKey) for one in waiting]
-            report = pb.TrafficReport(waiting=keys)
-            for one in traffic:
-                rows = report.only_dropped if one.is_empty_for_older_servers else report.traffic
-                rows.append(to_message(one, types_pb2.Traffic))
-            await _send(call, pb.AgentMessage(traffic=report))
-        if self._parts.knows_containers() and (part := self._parts.meshing.news()) is not None:
-            await _send(call, pb.AgentMessage(mesh=part))
-        if (measured := self._parts.metrics.take()) is not None:
-            metrics = to_message(measured, types_pb2.MetricsReport)
-            await _send(call, pb.AgentMessage(metrics=metrics))
-
-    async def _send_facts(self, call: SessionCall, known: NodeFacts) -> NodeFacts:
-        facts = self._parts.machine.facts
-        if facts != known:
-            await _send(call, pb.AgentMessage(facts=to_message(facts, types_pb2.NodeFacts)))
-        return facts
 
     async def _receive(
         self,
@@ -393,8 +319,3 @@ class Session:
         if (now := self._parts.clock.monotonic()) - self._warned_at >= WARN_EVERY_MS / 1000:
             self._warned_at = now
             log.warning("not connected: trying the next server", server=address, why=why)
-
-
-async def _send(call: SessionCall, message: pb.AgentMessage) -> None:
-    async with asyncio.timeout(SEND_SECONDS):
-        await call.send(message)
