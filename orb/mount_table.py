@@ -29,9 +29,9 @@ class MountEntry(NamedTuple):
 
 def mount_table(proc: Path = Path("/proc"), process: str = "self") -> str:
     """The table of a process; empty without `/proc`. Paths may have any bytes, not only
-    UTF-8."""
+    UTF-8, and also a carriage return, which is no end of a line here."""
     try:
-        return (proc / process / "mountinfo").read_text("utf-8", errors="surrogateescape")
+        return (proc / process / "mountinfo").read_bytes().decode(errors="surrogateescape")
     except OSError:
         return ""
 
