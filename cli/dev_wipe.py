@@ -1,5 +1,6 @@
 """Deletes the files of a local cluster."""
 
+import contextlib
 import shutil
 from pathlib import Path
 
@@ -26,7 +27,7 @@ def delete_files(directory: Path) -> None:
             shutil.rmtree(each)
         else:
             each.unlink()
-    if not (any(directory.iterdir()) or directory.is_symlink() or directory.is_mount()):
+    with contextlib.suppress(OSError):  # `is_mount` misses a bind within one file system
         directory.rmdir()
 
 

@@ -32,3 +32,18 @@ def test_a_wipe_is_refused_while_something_is_mounted_in_the_cluster(home, is_li
     assert (refused.exit_code, str(volume) in refused.output) == (1, True)
     assert CliRunner().invoke(main, wipe).exit_code == 0
     assert (named.exists(), list(named.glob("*"))) == (is_linked, [])
+
+
+@pytest.mark.slow
+def test_a_cluster_whose_folder_is_a_bind_is_wiped(home):
+    real, plan = home / "real", a_plan(home / "bound")
+    real.mkdir()
+    plan.directory.mkdir(exist_ok=True)
+    if subprocess.run(["mount", "--bind", real, plan.directory], check=False).returncode:
+        pytest.skip("needs the right to mount")
+    try:
+        prepare(plan)
+        done = CliRunner().invoke(main, ["dev", "stop", "--wipe", "-y", "--dir", f"{home}/bound"])
+    finally:
+        subprocess.run(["umount", plan.directory], check=True)
+    assert (done.exit_code, [*real.iterdir()]) == (0, [])
