@@ -318,3 +318,27 @@ for _ in range(40):  # it is a race
         await asyncio.wait_for(until_gone(int(pid)), 20)
 
     assert (len(pids.split()), below(tmp_path)) == (40, [])
+
+
+def test_a_repeated_stop_spares_the_helper_that_saves(tmp_path: Path) -> None:
+    """An agent that is restarted during a stop sends the signal again."""
+
+    async def story(runtime: ProcessRuntime) -> None:
+        (tmp_path / "save").write_text(
+            "trap 'echo killed; exit' TERM; trap 'echo saved; exit' PROF; echo saving; read x <&3"
+        )
+        (tmp_path / "program").write_text(
+            f"trap 'trap : TERM PROF; sh {tmp_path}/save; exit' TERM\n"
+            "mkfifo f; exec 3<>f; echo up; read x <&3"
+        )
+        await runtime.start(shell(f"sh {tmp_path}/program; echo next"))
+        state = Folder(tmp_path / "tasks" / "1").state()
+        assert state is not None
+        for line in ("up", "saving"):
+            await waits_for(line, runtime)
+            os.kill(state.supervisor, signal.SIGTERM)
+        os.kill(state.supervisor, signal.SIGPROF)  # a higher number is handled later
+        end = (await ended(runtime)).exit_code, await waits_for("up", runtime)
+        assert end == (143, ["up", "saving", "saved"])
+
+    with_runtime(tmp_path, story)

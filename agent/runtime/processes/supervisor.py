@@ -191,7 +191,7 @@ class Supervisor:
                 self.kill_all()
                 if self.fatal:
                     self.conclude(signal.SIGKILL)
-            elif number != signal.SIGCHLD:
+            elif number not in {signal.SIGCHLD, self.fatal}:  # a repeat would kill their helpers
                 self.forwarded.add(number)
                 for target in groups_of_children() if self.fatal else [-self.pid]:
                     send(target, number)
