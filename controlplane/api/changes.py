@@ -46,7 +46,7 @@ from controlplane.api.requests import (
     trust_command,
     undo_command,
 )
-from controlplane.api.retries import Numbered, first_answer, is_stored
+from controlplane.api.retries import Numbered, Warnings, check_numbered, first_answer, is_stored
 from controlplane.api.sidecar_folders import may_leave_folders, notes_on_sidecar_folders
 from controlplane.api.unchecked_ports import notes_on_unchecked_ports
 from controlplane.dispatcher.images import Images
@@ -83,8 +83,6 @@ log = Logger("api")
 
 JOB_TIMEOUT_MS_MAX: Final = 366 * 24 * 3_600_000
 """The longest time limit for the jobs of a drain."""
-CLIENT_CHARACTERS_MAX: Final = 64
-SEQUENCE_MAX: Final = 2**62
 
 
 _SECONDS: Final = telemetry.Histogram(
@@ -141,6 +139,7 @@ class Changes:
         self._clock = clock
         self._images = images
         self._secrets = WeakValueDictionary[tuple[str, str], asyncio.Lock]()
+        self._warnings = Warnings()
 
     async def apply(self, request: pb.ApplyRequest, author: str, trace: str) -> pb.ApplyReply:
         """Create or update an app to match the spec."""
@@ -148,7 +147,7 @@ class Changes:
         look = await self._reading.look(stale=False)
         state, app = look.state, app_named(command)
         if first := first_answer(state, request):
-            return _reply(app.app, first)
+            return _reply(app.app, first, self._warnings.of(request))
         command = with_kept_settings(state, command, request)
         await check_declared(state, command, request)
         notes = notes_on_same_project(state, app, request)
@@ -161,11 +160,13 @@ class Changes:
         before = fork(state) if may_warn or may_leave_folders(state, app, command.spec) else None
         if request.origin and state.rules >= ORIGINS_RULES:
             command = replace(command, origin=request.origin)
+        self._warnings.add(request, notes)  # the caller may give up while the release is made
         reply = await self._released(state, app, command, request, author, trace)
         if before is not None:  # only now: the checks above must not grow old
             course = await rehearsed_in_time(before, command, app, look.now)
             notes += notes_on_outside_volumes(course, command.spec)
             notes += notes_on_sidecar_folders(course)
+            self._warnings.add(request, notes)
         reply.changes.extend(notes)
         return reply
 
@@ -177,7 +178,7 @@ class Changes:
             return _reply(app, await self._measured(command, request, author, trace))
         state = (await self._reading.look(stale=False)).state
         if first := first_answer(state, request):
-            return _reply(app, first)
+            return _reply(app, first, self._warnings.of(request))
         checks.check_scale(state, command)
         return await self._released(state, command.service.owner, command, request, author, trace)
 
@@ -186,7 +187,7 @@ class Changes:
         command = undo_command(request)
         state = (await self._reading.look(stale=False)).state
         if first := first_answer(state, request):
-            return _reply(command.app.app, first)
+            return _reply(command.app.app, first, self._warnings.of(request))
         await check_former_images(state, self._images, command)
         await checks.check_undo(state, command)
         return await self._released(state, command.app, command, request, author, trace)
@@ -200,7 +201,7 @@ class Changes:
         )
         state = (await self._reading.look(stale=False)).state
         if first := first_answer(state, request):
-            return _reply(command.app.app, first)
+            return _reply(command.app.app, first, self._warnings.of(request))
         checks.check_restart(state, command)
         return await self._released(state, command.app, command, request, author, trace)
 
@@ -349,17 +350,16 @@ class Changes:
         reply = _reply(app.app, await self._measured(command, request, *origin))
         if risks or data.nodes:
             after = (await self._reading.look(stale=True)).state
-            reply.changes.extend((*warnings_of(risks, after), *warnings_of_return(data, after)))
+            warnings = (*warnings_of(risks, after), *warnings_of_return(data, after))
+            self._warnings.add(request, warnings)
+            reply.changes.extend(warnings)
         return reply
 
     async def _proposed(
         self, command: Command, request: Numbered, author: str, trace: str = ""
     ) -> Applied:
         """Propose a command that gets the same answer each time it is sent."""
-        if len(request.client) > CLIENT_CHARACTERS_MAX:
-            raise InvalidInput(f"`client` is longer than {CLIENT_CHARACTERS_MAX} characters")
-        if not 0 <= request.sequence <= SEQUENCE_MAX:
-            raise InvalidInput("`sequence` is out of range")
+        check_numbered(request)
         answer = await self._proposer.propose(
             command,
             author=author,
@@ -381,7 +381,6 @@ class Changes:
         return applied
 
 
-def _reply(app: str, applied: Applied) -> pb.ApplyReply:
-    return pb.ApplyReply(
-        app=app, release=applied.number, changed=applied.changed, changes=applied.details
-    )
+def _reply(app: str, applied: Applied, warnings: tuple[str, ...] = ()) -> pb.ApplyReply:
+    changes = (*applied.details, *warnings)
+    return pb.ApplyReply(app=app, release=applied.number, changed=applied.changed, changes=changes)

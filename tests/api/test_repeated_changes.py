@@ -1,17 +1,20 @@
 """A change whose answer was lost is neither refused nor made again, whatever happened since."""
 
 import asyncio
+import contextlib
 from dataclasses import replace
 
 import pytest
 
 from controlplane.api.changes import Changes
+from controlplane.api.retries import WARNED_MAX, Warnings
 from controlplane.state.apply import apply
 from controlplane.state.commands import Entry
 from controlplane.state.secrets import ROLLED_MAX
 from orb.clock import SystemClock
 from orb.container import Security
 from orb.spec import ContainerSpec, TaskSpec
+from orb.traffic import Ingress
 from orb.v1 import control_pb2 as pb
 from orb.v1 import types_pb2
 from orb.wire import to_message
@@ -115,3 +118,39 @@ async def test_only_the_same_number_of_a_named_client_is_a_retry(client, sequenc
         request.client, request.sequence = client, sequence
         made.append((await changes.apply(request, "ann", "")).release)
     assert made == releases
+
+
+class Unanswered(WithDelay):
+    """The caller gives up once the change with the number 2 is made."""
+
+    async def propose(self, command, **origin):
+        answer = await super().propose(command, **origin)
+        if origin["sequence"] == 2:
+            raise asyncio.CancelledError
+        return answer
+
+
+def at_port(port, sequence):
+    rule = Ingress(host="shop.example", port=port)
+    request = apply_request(an_app_spec(replace(a_service_spec(), ingress=(rule,))))
+    request.client, request.sequence = "c", sequence
+    return request
+
+
+async def test_a_repeated_apply_has_its_warnings():
+    replies = []
+    for server in (WithDelay(), Unanswered()):
+        changes = Changes(server, server, SystemClock())
+        await changes.apply(at_port(80, 1), "ann", "")
+        for _ in range(2):
+            with contextlib.suppress(asyncio.CancelledError):
+                replies.append(await changes.apply(at_port(81, 2), "ann", ""))
+    assert replies[0].changes[-1].startswith("warning: requests for shop.example")
+    assert replies == [replies[0]] * 3
+
+
+def test_only_the_newest_warnings_are_remembered():
+    warnings, sent = Warnings(), [at_port(80, number) for number in range(WARNED_MAX + 1)]
+    for request in (*sent, sent[-1]):
+        warnings.add(request, ["careful"])
+    assert [*map(warnings.of, sent)] == [(), *[("careful",)] * WARNED_MAX]
