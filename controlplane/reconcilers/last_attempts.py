@@ -11,7 +11,9 @@ from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.unhealthy import down_dependencies
 from controlplane.state.former_revisions import last_done
 from controlplane.state.last_tasks import attempts, ended_by_itself
-from controlplane.state.tables import State
+from controlplane.state.records import Cause
+from controlplane.state.replicas import HEALTHY_AFTER_MS
+from controlplane.state.tables import Service, State, Task
 from orb.ids import Millis, ServiceKey
 
 WAIT_MS_MAX: Final = Millis(5 * 60_000)
@@ -22,17 +24,30 @@ def saves_last_attempt(survey: Survey, place: Place) -> bool:
     """Whether the replica waits. Not before a restart has failed, because it may do without the
     other service, and not with a new revision, whose release must learn of its failure."""
     state, service, last = survey.state, place.service, place.last
-    if last is None or not ended_by_itself(last) or service.spec.is_job:
+    if last is None or service.spec.is_job:
         return False
-    if not 1 < service.spec.restart.attempts_max == len(attempts(place.replica, place.ended)):
+    if not 0 < service.spec.restart.attempts_max == len(attempts(place.replica, place.ended)):
         return False
     app = state.apps[service.key.owner]
     good = last_done(state, app.key, app.release + 1)
     if good is None or not last.revision == service.revision <= good.number:
         return False
-    if not 0 <= survey.waited_ms(last.since) < WAIT_MS_MAX:
+    youngest = max(place.ended, key=lambda task: task.id)  # a stand-in ends before the old task
+    if not any(_has_just_failed(survey, service, task) for task in (last, youngest)):
         return False
     return not all(_only_fails_its_check(state, one) for one in down_dependencies(state, service))
+
+
+def _has_just_failed(survey: Survey, service: Service, task: Task) -> bool:
+    """Whether the task has failed recently. With a single attempt, only a restart counts. That
+    leaves the attempt if the end before it was no failure, as in a reboot."""
+    if not ended_by_itself(task) or task.revision != service.revision:
+        return False
+    is_retry = task.cause in {Cause.RESTART, Cause.STAND_IN}
+    has_lasted = task.was_ready_ms >= HEALTHY_AFTER_MS
+    if service.spec.restart.attempts_max == 1 and (has_lasted or not is_retry):
+        return False
+    return 0 <= survey.waited_ms(task.since) < WAIT_MS_MAX
 
 
 def _only_fails_its_check(state: State, service: ServiceKey) -> bool:

@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterator
 from typing import Final
 
 from controlplane.reconcilers.dependencies import starts_no_tasks
+from controlplane.reconcilers.last_attempts import saves_last_attempt
 from controlplane.reconcilers.replica_tasks import (
     Place,
     creation,
@@ -261,7 +262,8 @@ def _stand_ins(survey: Survey) -> Iterator[CreateTasks]:
             continue
         if may_still_finish(place.service) or starts_no_tasks(survey, place.service):
             continue
-        if not may_have_stand_in(place.service) or survey.now < next_try_at(place):
+        is_due = survey.now >= next_try_at(place) and not saves_last_attempt(survey, place)
+        if not (is_due and may_have_stand_in(place.service)):
             continue
         if silent and any(stays_with_database(survey.state, task) for task in place.wanted):
             continue  # the database could not follow, and would lose its requests

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from controlplane.clock_jumps import ClockJumps
-from controlplane.state.commands import ReportTasks, RestartServices
+from controlplane.state.commands import RegisterNode, ReportTasks, RestartServices
 from controlplane.state.tables import Task
 from orb.ids import AppKey, Millis, NodeName
 from orb.lifecycle import Availability, ReleaseStatus, TaskState
@@ -13,6 +13,7 @@ from orb.spec import (
     Condition,
     Dependency,
     Mode,
+    Port,
     RestartCondition,
     RestartPolicy,
     ServiceSpec,
@@ -21,8 +22,9 @@ from orb.spec import (
 )
 from orb.traffic import RolloutSpec
 from orb.work import Report
-from tests.factories import a_service_spec
+from tests.factories import a_service_spec, some_facts
 from tests.reconcilers.settling import Toy, failed
+from tests.reconcilers.test_sibling_volumes import DB
 
 THRICE = RestartPolicy(condition=RestartCondition.ON_FAILURE, attempts_max=3)
 WEB = a_service_spec(replicas=1, restart=THRICE, depends_on=(Dependency(service="db"),))
@@ -77,6 +79,50 @@ def test_one_that_may_do_without_the_database_does_not_wait(web: ServiceSpec) ->
     toy = rebooted(web, 45)
     toy.run(20)
     assert restarts(toy) == web.restart.attempts_max
+
+
+def reboot_without_blame(toy: Toy, away_s: int) -> None:
+    """n1 is silent for *away_s*, and its database then needs 45 s. Agents do not blame a task for
+    its end in a reboot."""
+    before, back_at = set(toy.state.tasks), toy.now + (away_s + 45) * 1_000
+
+    def behaviour(task: Task) -> Report | None:
+        is_back = toy.now >= back_at
+        if task.id in before or (task.replica.service == "web" and not is_back):
+            return replace(failed(task), unseen=task.id in before)
+        if task.state is TaskState.RUNNING and task.ready == is_back:
+            return None
+        return Report(task=task.id, state=TaskState.RUNNING, ready=is_back)
+
+    toy.behaviour, toy.silent = behaviour, ["n1"]
+    toy.run(away_s)
+    toy.silent = []
+    toy.run(50, step_ms=1_000)
+
+
+@pytest.mark.parametrize(("attempts", "away_s"), [(1, 0), (1, 10), (1, 40), (3, 10), (3, 40)])
+def test_stand_ins_and_a_single_attempt_wait_too(attempts: int, away_s: int) -> None:
+    server = replace(WEB.task, ports=(Port(target=80, published=8080),))
+    web = replace(WEB, task=server, restart=replace(THRICE, attempts_max=attempts))
+    toy = Toy(nodes=1)
+    toy.apply_app(replace(DB, replicas=1), web)
+    toy.run(60, step_ms=2_000)
+    for name in ("n2", "n3"):
+        toy.do(RegisterNode(facts=some_facts(name, cpus=64, memory_gib=64)))
+    reboot_without_blame(toy, away_s)
+    assert toy.living() == ["db/1@n1 r1 RUNNING", "web/1@n2 r1 RUNNING"]
+
+
+def test_a_single_attempt_does_not_wait_after_a_restart_that_has_served_for_long() -> None:
+    toy = rebooted(replace(WEB, restart=replace(THRICE, attempts_max=1)), 0)
+    toy.run(700, step_ms=20_000)
+    ends = tuple(failed(task) for task in toy.state.tasks.values() if task.wanted)
+    toy.behaviour = lambda task: (
+        Report(task=task.id, state=TaskState.STARTING) if task.replica.service == "db" else None
+    )
+    toy.do(ReportTasks(node=NodeName("n1"), reports=ends))
+    toy.run(5)
+    assert toy.living() == ["db/1@n1 r1 STARTING", "web/1@n1 r1 RUNNING"]
 
 
 def test_a_release_of_the_database_brings_both_back() -> None:
