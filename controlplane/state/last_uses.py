@@ -205,7 +205,7 @@ def correct_homes(state: State, before: Iterable[Service]) -> None:
                 sharing = colocation.sharing(state, replica.key)
                 group = [replica.key, *(k for k in sharing if not is_outgoing(state, k.owner))]
                 seen.update(group)
-                _correct_home(state, group)
+                correct_home(state, group)
             _return_to_data(state, replica.key, service.spec.task)
 
 
@@ -246,7 +246,8 @@ def _return_to_data(state: State, key: ReplicaKey, spec: TaskSpec) -> None:
         indexes.put_replica(state, replace(replica, home=nodes[0], home_since=TaskId(0)))
 
 
-def _correct_home(state: State, group: Sequence[ReplicaKey]) -> None:
+def correct_home(state: State, group: Sequence[ReplicaKey]) -> None:
+    """Give replicas that share volumes the node with most of their data, if no home has any."""
     replicas = [state.replicas[key] for key in group if key in state.replicas]
     homes = dict.fromkeys(one.home for one in replicas if one.home is not None)
     if any(may_have_data(state, key, home) for home in homes for key in group):
@@ -259,8 +260,7 @@ def _correct_home(state: State, group: Sequence[ReplicaKey]) -> None:
 
 def may_have_data(state: State, key: ReplicaKey, home: NodeName, *, external: bool = True) -> bool:
     """Whether *home* has data for the next task of the replica, or may have some that is not
-    recorded: in *external* volumes, those of plugins, or unnamed ones from before these records.
-    """
+    recorded: in *external* volumes, those of plugins, or unnamed ones older than the records."""
     service, replica = state.services[key.owner], state.replicas.get(key)
     spec, is_own = service.spec.task, replica is not None and replica.home == home
     mounts = spec.container.mounts

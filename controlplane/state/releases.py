@@ -10,6 +10,7 @@ from controlplane.state import (
     claims,
     counts,
     diffs,
+    empty_homes,
     environments,
     events,
     first_release,
@@ -303,6 +304,7 @@ def _take_effect(
     return_to_volumes(state, before)
     last_uses.correct_homes(state, before)
     own_copies.move_waiting(state, before)
+    empty_homes.correct(state, key)
     for old in before:
         former_homes.restore(state, old.key)
     awaited = removed_nodes.volumes_away(state) if origin.automatic else awaited
