@@ -230,7 +230,9 @@ def _declared(base: Node, over: Node, where: Where, problems: Problems) -> Node:
         return _by_form(base, over, where, problems)
     external, new = base.entries.get("external"), over.entries.get("name")
     inner = external.node.entries if external and isinstance(external.node, MapNode) else {}
-    if (old := inner.get("name")) and new and "external" not in over.entries:
+    own = over.entries.get("external")
+    stays = own is None or (is_null(own.node) and own.node.directive is Directive.NONE)
+    if (old := inner.get("name")) and new and stays:
         is_kept = is_null(new.node) or word_of(new.node) == word_of(old.node)
         if new.node.directive is Directive.RESET or not is_kept:
             problems.error(

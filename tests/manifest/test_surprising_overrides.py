@@ -10,7 +10,7 @@ OLD = WEB + "volumes: {data: {external: {name: prod}}}\n"
 
 
 @pytest.mark.parametrize("kind", ["volumes", "networks", "secrets"])
-@pytest.mark.parametrize("name", ["staging", "''", "!reset prod"])
+@pytest.mark.parametrize("name", ["staging", "''", "!reset prod", "staging, external: null"])
 def test_a_name_does_not_silently_lose_to_the_old_notation(tmp_path, kind, name):
     text = (
         f"services: {{web: {{image: web}}}}\n{kind}:\n  data: {{external: {{name: prod}}}}\n"
