@@ -84,7 +84,7 @@ class _Answer(msgspec.Struct, frozen=True):
 
 class MachineFacts:
     """Reads the facts of this machine; *data* is a folder on the disk to measure, and *apps*
-    returns those with tasks here."""
+    returns those with tasks here. *is_other_full* measures further disks that new tasks need."""
 
     def __init__(
         self,
@@ -92,9 +92,11 @@ class MachineFacts:
         runtime: Runtime,
         data: Path,
         apps: Callable[[], Iterable[AppKey]] = tuple,
+        is_other_full: Callable[[], bool] = bool,
     ) -> None:
         self._offer = offer
         self._apps = apps
+        self._is_other_full = is_other_full
         self._runtime = runtime
         self._data = data
         self._machine = machine_identity(data)
@@ -120,7 +122,8 @@ class MachineFacts:
         self._keep(answer)
         folders = await self._written_folders()
         is_read_only = await asyncio.to_thread(_is_any_read_only, folders)
-        is_full = is_read_only or any(map(lacks_room, folders))
+        is_other_full = await asyncio.to_thread(self._is_other_full)
+        is_full = is_read_only or is_other_full or any(map(lacks_room, folders))
         return replace(await self._with(answer), disk_full=is_full, disk_read_only=is_read_only)
 
     async def _written_folders(self) -> tuple[Path, ...]:

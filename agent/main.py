@@ -42,6 +42,7 @@ from agent.runtime.containers.sent_signals import SentSignal
 from agent.runtime.firewall import Firewall
 from agent.runtime.former_volumes import FormerVolumes
 from agent.runtime.processes.folder import check_not_copied, is_used_by_others
+from agent.runtime.small_disks import EngineDisks, SmallDisks
 from agent.runtime.task_files import memory_folder
 from agent.runtime_choice import chance, choose_runtime, cluster_of, owner_of, places_of
 from agent.store import DiskStore, Store
@@ -265,7 +266,10 @@ def _parts(
         ips=partial(sending_addresses, ip),
     )
     store = DiskStore(config.data, config.name)
-    facts = MachineFacts(offer, runtime, config.data, store.apps)
+    places = places_of(config, runtime.name)
+    has_engine = runtime.name == RuntimeKind.DOCKER.value and config.docker_host.startswith("unix:")
+    small = SmallDisks(places, EngineDisks() if has_engine else None)
+    facts = MachineFacts(offer, runtime, config.data, store.apps, small.is_any_full)
     memory = memory_folder(config.memory, mount_table())
     gauge = KernelGauge(
         TaskReader(clock, in_containers=runtime.name == RuntimeKind.DOCKER.value),
@@ -283,12 +287,12 @@ def _parts(
         store=store,
         cluster=DiskCluster(config.data),
         former_volumes=FormerVolumes(config.data),
-        files=DiskFiles(places_of(config, runtime.name)),
+        files=DiskFiles(places),
         facts=facts,
         last_facts=facts.last,
         meter=UsageMeter(config.data),
         gauge=gauge,
-        remark=lambda: gauge.trouble,
+        remark=lambda: "; also, ".join(filter(None, (small.trouble, gauge.trouble))),
         image_folder=config.data / "images",
         image_days=config.image_days,
         network=made.network,

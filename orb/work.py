@@ -235,8 +235,8 @@ class NodeFacts:
     routed: tuple[str, ...] = ()
     """The networks that it reached when it last requested a block: `10.0.0.0/24`."""
     disk_full: bool = False
-    """The disk of its containers has no room. Running tasks are not stopped for a successor there,
-    which could not start."""
+    """A disk that new tasks need has no room. Running tasks are not stopped for a successor there,
+    which could not start. `Usage.trouble` names it, unless it is that of containers or agent."""
     container_network: str = ""
     """The network of the cluster's address blocks, as the node was last told; empty: none. Servers
     that have lost their data return to it."""
