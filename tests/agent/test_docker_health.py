@@ -9,7 +9,7 @@ import pytest
 
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.engine import refusal
-from agent.runtime.containers.health import NO_ROOM, Checks, answer_of
+from agent.runtime.containers.health import NO_ROOM, UNKNOWN_CAUSE, Checks, answer_of
 from agent.runtime.containers.streams import Command, Relayed
 from orb.ids import Millis
 from tests.virtual_time import run
@@ -231,3 +231,21 @@ def test_the_node_names_tests_without_room_until_they_run_or_their_containers_en
         return said
 
     assert run(troubles()) == [NO_ROOM, "", ""]
+
+
+@pytest.mark.parametrize(
+    ("full", "expected"), [("/run", [None, NO_ROOM]), ("", [(False, UNKNOWN_CAUSE), ""])]
+)
+def test_a_log_that_a_full_disk_has_damaged_excuses_a_test_only_while_the_disk_is_full(
+    full: str, expected: list[object]
+) -> None:
+    damage = "invalid character 'l' after object key:value pair"
+    said = f"{FAILED}unable to retrieve OCI runtime error ({damage}): {OF_RUNC}"
+
+    async def outcome() -> list[object]:
+        checks, result = Checks(cast("Any", Saying(said)), lambda: full), None
+        with suppress(RuntimeFailure):
+            result = await checks.ask("c", ("CMD", "missing"), TIMEOUT)
+        return [result, checks.trouble]
+
+    assert asyncio.run(outcome()) == expected

@@ -3,7 +3,7 @@ paused container or a full disk of the machine says nothing about its health."""
 
 import asyncio
 import re
-from collections.abc import Awaitable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, TypeVar
 
 from agent.runtime.base import RuntimeFailure, without_room
@@ -13,6 +13,7 @@ from agent.runtime.containers.hooks import CONFLICT
 from agent.runtime.containers.observed import network_of, reached_at, was_paused
 from agent.runtime.containers.streams import Command, tcp_answers
 from agent.runtime.probe_answers import cause_in
+from agent.runtime.small_disks import EngineDisks
 from orb.clock import SystemClock
 from orb.concurrency import run_until_first_ends
 from orb.ids import Millis
@@ -27,12 +28,18 @@ NO_ROOM: Final = (
     "the Docker Engine cannot start health checks, probably because `/tmp` or `/run` of the node"
     " is full or read-only: see `df` and `df -i` there"
 )
+UNKNOWN_CAUSE: Final = (
+    "its health check cannot start; the engine cannot say why since `/run` of the node was full"
+)
 _NO_ROOM: Final = re.compile(
     r"(?:OCI runtime exec failed|failed to open std\w+ fifo): "
     r".*(?:no space left on device|/runc-process\d+: |runc did not terminate successfully)"
 )
 """What the engine writes in place of the output of a test if it cannot write the files for its
 start. The last cause is all that it knows if runc could not write its own log either."""
+_DAMAGED_LOG: Final = "unable to retrieve OCI runtime error (invalid character"
+"""A full disk has cut a line of that log, and runc has written more since. For the life of the
+container, this replaces every cause, also a missing program or a lack of memory."""
 
 _T = TypeVar("_T")
 
@@ -41,8 +48,9 @@ class Checks:
     """Runs health tests, and remembers the containers for whose tests the machine has no room.
     Their tasks stay ready, so operators must learn it in another way."""
 
-    def __init__(self, engine: Engine) -> None:
+    def __init__(self, engine: Engine, full_folder: Callable[[], str] | None = None) -> None:
         self._engine = engine
+        self._full_folder = full_folder or EngineDisks().full
         self._unchecked: set[str] = set()
 
     @property
@@ -59,11 +67,19 @@ class Checks:
         try:
             result = await ask(self._engine, container, test, within_ms)
         except RuntimeFailure as failure:
-            if failure.no_room:
+            if not failure.no_room:
+                raise
+            if await self._is_of_disk(failure):
                 self._unchecked.add(container)
-            raise
+                raise
+            result = False, UNKNOWN_CAUSE
         self._unchecked.discard(container)
         return result
+
+    async def _is_of_disk(self, failure: RuntimeFailure) -> bool:
+        if _DAMAGED_LOG not in str(failure):
+            return True
+        return await asyncio.to_thread(self._full_folder) != ""
 
 
 def check_runs(found: Mapping[str, Any] | None) -> bool:
