@@ -35,18 +35,20 @@ class EngineDisks:
         self._proc = proc
         self._shim: Path | None = None
 
-    def full(self) -> str:
-        """The folder that is full; empty if none is, or if no container runs here. It blocks."""
+    def full(self) -> str | None:
+        """The folder that is full; empty if none is. None: no container runs here, or this agent
+        cannot see its processes. It blocks."""
         shim = self._shim
         if shim is None or not _is_shim(shim):
             shim = self._shim = next(filter(_is_shim, self._proc.glob("[0-9]*")), None)
         if shim is None:
-            return ""
+            return None
         with suppress(OSError):  # it has ended
             for folder, room in (("/run", OF_CONTAINER), (_temporary(shim), OF_COMMAND)):
                 if _lacks(shim / "root" / folder.lstrip("/"), room):
                     return folder
-        return ""
+            return ""
+        return None
 
 
 class SmallDisks:

@@ -2,6 +2,7 @@
 
 import asyncio
 from contextlib import suppress
+from pathlib import Path
 from typing import Any, cast
 
 import docker.errors
@@ -11,6 +12,7 @@ from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.engine import refusal
 from agent.runtime.containers.health import NO_ROOM, UNKNOWN_CAUSE, Checks, answer_of
 from agent.runtime.containers.streams import Command, Relayed
+from agent.runtime.small_disks import EngineDisks
 from orb.ids import Millis
 from tests.virtual_time import run
 
@@ -249,3 +251,16 @@ def test_a_log_that_a_full_disk_has_damaged_excuses_a_test_only_while_the_disk_i
         return [result, checks.trouble]
 
     assert asyncio.run(outcome()) == expected
+
+
+def test_a_damaged_log_fails_no_test_if_the_agent_cannot_see_the_disk(tmp_path: Path) -> None:
+    """It is not root, or in a container. The disk may be full again, and the task well."""
+    said = f"{FAILED}unable to retrieve OCI runtime error (invalid character 'l'): {OF_RUNC}"
+
+    async def outcome() -> tuple[bool, str]:
+        checks = Checks(cast("Any", Saying(said)), EngineDisks(tmp_path).full)
+        with pytest.raises(RuntimeFailure) as caught:
+            await checks.ask("c", ("CMD", "ask"), TIMEOUT)
+        return caught.value.temporary, checks.trouble
+
+    assert asyncio.run(outcome()) == (True, NO_ROOM)

@@ -82,7 +82,7 @@ def test_other_processes_do_not_stand_for_the_engine(
     (shim / differs).write_text("other")
     after = disks.full()
     mount(a_shim(tmp_path, pid=8) / "root/run", "size=4k")
-    assert (before, after, disks.full()) == (TMP, "", "/run")
+    assert (before, after, disks.full()) == (TMP, None, "/run")
 
 
 @pytest.mark.parametrize(

@@ -48,7 +48,7 @@ class Checks:
     """Runs health tests, and remembers the containers for whose tests the machine has no room.
     Their tasks stay ready, so operators must learn it in another way."""
 
-    def __init__(self, engine: Engine, full_folder: Callable[[], str] | None = None) -> None:
+    def __init__(self, engine: Engine, full_folder: Callable[[], str | None] | None = None) -> None:
         self._engine = engine
         self._full_folder = full_folder or EngineDisks().full
         self._unchecked: set[str] = set()
@@ -77,6 +77,7 @@ class Checks:
         return result
 
     async def _is_of_disk(self, failure: RuntimeFailure) -> bool:
+        """Unless the disk is seen to have room: a wrong "no" would stop a task that is well."""
         if _DAMAGED_LOG not in str(failure):
             return True
         return await asyncio.to_thread(self._full_folder) != ""
