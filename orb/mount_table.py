@@ -1,10 +1,17 @@
 """Reads the kernel's mount table, see proc_pid_mountinfo(5)."""
 
+import os
 import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final, NamedTuple
 
+LOCAL: Final = frozenset({"btrfs", "overlay", "zfs"})
+"""File systems on local disks whose source is not a device."""
+FUSE: Final = "/dev/fuse"
+"""No disk, but the source of file systems that a program serves without naming one."""
+LINKS_MAX: Final = 40
+"""Symbolic links in one path, as in the kernel; a path with more has no disk."""
 _OCTAL: Final = re.compile(r"\\([0-7]{3})")
 """How the table writes spaces, line breaks and backslashes in a path."""
 
@@ -44,3 +51,37 @@ def mount_entries(table: str) -> Iterator[MountEntry]:
             words, (kind, source, *options) = mount.split(" "), system.split(" ")
             folder, point = (_OCTAL.sub(lambda code: chr(int(code[1], 8)), x) for x in words[3:5])
             yield MountEntry(point, words[2], kind, source, " ".join(options), words[5], folder)
+
+
+def mount_of(folder: str, mounts: dict[str, MountEntry]) -> MountEntry | None:
+    """The mount that holds a folder. Symbolic links are followed only on local disks."""
+    walked = [("", mounts.get("/"))]
+    names, links = folder.split("/")[::-1], 0
+    while names and links <= LINKS_MAX:
+        name, (above, mount) = names.pop(), walked[-1]
+        path = f"{above}/{name}"
+        if name in {"", "."}:
+            continue
+        if name == "..":
+            walked = walked[:-1] or walked
+        elif path in mounts:
+            walked.append((path, mounts[path]))
+        elif mount is not None and is_local(mount) and (target := _target_of(path)):
+            names += target.split("/")[::-1]
+            walked, links = walked[:1] if target.startswith("/") else walked, links + 1
+        else:
+            walked.append((path, mount))
+    return walked[-1][1] if links <= LINKS_MAX else None
+
+
+def _target_of(path: str) -> str:
+    """Where a symbolic link leads; empty: the path is none."""
+    try:
+        return os.readlink(path)  # noqa: PTH115 - faster: only the text is needed
+    except (OSError, ValueError):
+        return ""
+
+
+def is_local(mount: MountEntry) -> bool:
+    """A remote file system may be unavailable, and a call would then block forever."""
+    return (mount.source.startswith("/dev/") and mount.source != FUSE) or mount.kind in LOCAL

@@ -10,20 +10,14 @@ from agent.facts import meminfo
 from agent.metrics.kernel import read, traffic
 from orb.clock import Clock
 from orb.metrics import UNKNOWN, DiskMetrics, NodeMetrics
-from orb.mount_table import MountEntry, mount_entries, mount_table
+from orb.mount_table import MountEntry, is_local, mount_entries, mount_of, mount_table
 
 SOME: Final = re.compile(r"some avg10=([0-9.]+)")
 VIRTUAL: Final = "/sys/devices/virtual/net"
 """The folder of virtual interfaces: bridges, veth pairs, loopback."""
 
-LOCAL: Final = frozenset({"btrfs", "overlay", "zfs"})
-"""File systems on local disks whose source is not a device."""
-FUSE: Final = "/dev/fuse"
-"""No disk, but the source of file systems that a program serves without naming one."""
 PACKED: Final = frozenset({"erofs", "iso9660", "squashfs"})
 """File systems that nobody can write to. They never have free space."""
-LINKS_MAX: Final = 40
-"""Symbolic links in one path, as in the kernel; a path with more has no disk."""
 DISKS_MAX: Final = 100
 """Disks in a report; further ones are left out."""
 
@@ -107,42 +101,8 @@ def disks_of(folders: Iterable[str], proc: Path = Path("/proc")) -> tuple[DiskMe
 def local_mounts(folders: Iterable[str], proc: Path) -> list[MountEntry]:
     """The mounts of local disks that hold the folders, in that order."""
     mounts = {mount.point: mount for mount in mount_entries(mount_table(proc))}
-    found = dict.fromkeys(_mount_of(folder, mounts) for folder in dict.fromkeys(folders))
-    return [mount for mount in found if mount and _is_local(mount) and not _is_packed(mount)]
-
-
-def _mount_of(folder: str, mounts: dict[str, MountEntry]) -> MountEntry | None:
-    """The mount that holds a folder. Symbolic links are followed only on local disks."""
-    walked = [("", mounts.get("/"))]
-    names, links = folder.split("/")[::-1], 0
-    while names and links <= LINKS_MAX:
-        name, (above, mount) = names.pop(), walked[-1]
-        path = f"{above}/{name}"
-        if name in {"", "."}:
-            continue
-        if name == "..":
-            walked = walked[:-1] or walked
-        elif path in mounts:
-            walked.append((path, mounts[path]))
-        elif mount is not None and _is_local(mount) and (target := _target_of(path)):
-            names += target.split("/")[::-1]
-            walked, links = walked[:1] if target.startswith("/") else walked, links + 1
-        else:
-            walked.append((path, mount))
-    return walked[-1][1] if links <= LINKS_MAX else None
-
-
-def _target_of(path: str) -> str:
-    """Where a symbolic link leads; empty: the path is none."""
-    try:
-        return os.readlink(path)  # noqa: PTH115 - faster: only the text is needed
-    except (OSError, ValueError):
-        return ""
-
-
-def _is_local(mount: MountEntry) -> bool:
-    """A remote file system may be unavailable, and a call would then block forever."""
-    return (mount.source.startswith("/dev/") and mount.source != FUSE) or mount.kind in LOCAL
+    found = dict.fromkeys(mount_of(folder, mounts) for folder in dict.fromkeys(folders))
+    return [mount for mount in found if mount and is_local(mount) and not _is_packed(mount)]
 
 
 def _is_packed(mount: MountEntry) -> bool:

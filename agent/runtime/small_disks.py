@@ -7,7 +7,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from agent.runtime.task_files import Places
+from agent.runtime.task_files import IN_MEMORY, Places
+from orb.mount_table import is_local, mount_entries, mount_of, mount_table
 
 
 class Room(NamedTuple):
@@ -43,9 +44,12 @@ class EngineDisks:
             shim = self._shim = next(filter(_is_shim, self._proc.glob("[0-9]*")), None)
         if shim is None:
             return None
+        mounts = {one.point: one for one in mount_entries(mount_table(self._proc, shim.name))}
         with suppress(OSError):  # it has ended
             for folder, room in (("/run", OF_CONTAINER), (_temporary(shim), OF_COMMAND)):
-                if _lacks(shim / "root" / folder.lstrip("/"), room):
+                mount = mount_of(folder, mounts)
+                may_hang = mount is not None and not (is_local(mount) or mount.kind in IN_MEMORY)
+                if not may_hang and _lacks(shim / "root" / folder.lstrip("/"), room):
                     return folder
             return ""
         return None

@@ -71,6 +71,20 @@ def test_the_folders_of_the_engine_are_measured_as_it_sees_them(
     assert EngineDisks(tmp_path).full() == (folder if is_full else "")
 
 
+@pytest.mark.parametrize(
+    ("system", "full"),
+    [("nfs4 files:/a", ""), ("fuse /dev/fuse", ""), ("ext4 /dev/sda1", TMP), ("tmpfs none", TMP)],
+)
+def test_a_file_server_is_not_asked_because_it_may_hang(
+    tmp_path: Path, mount: Mount, system: str, full: str
+) -> None:
+    shim = a_shim(tmp_path)
+    mount(shim / "root/tmp", "size=4k")
+    table = f"1 0 8:1 / / rw - ext4 /dev/sda2 rw\n2 1 0:9 / {TMP} rw - {system} rw\n"
+    (shim / "mountinfo").write_text(table)
+    assert EngineDisks(tmp_path).full() == full
+
+
 @pytest.mark.parametrize("differs", ["ns/pid", "ns/net", "comm", "cmdline"])
 def test_other_processes_do_not_stand_for_the_engine(
     tmp_path: Path, mount: Mount, differs: str
