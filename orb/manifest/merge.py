@@ -230,9 +230,7 @@ def _declared(base: Node, over: Node, where: Where, problems: Problems) -> Node:
         return _by_form(base, over, where, problems)
     external, new = base.entries.get("external"), over.entries.get("name")
     inner = external.node.entries if external and isinstance(external.node, MapNode) else {}
-    own = over.entries.get("external")
-    stays = own is None or (is_null(own.node) and own.node.directive is Directive.NONE)
-    if (old := inner.get("name")) and new and stays:
+    if (old := inner.get("name")) and new and _keeps_name(over.entries.get("external")):
         is_kept = is_null(new.node) or word_of(new.node) == word_of(old.node)
         if new.node.directive is Directive.RESET or not is_kept:
             problems.error(
@@ -242,6 +240,15 @@ def _declared(base: Node, over: Node, where: Where, problems: Problems) -> Node:
                 "used the name there.",
             )
     return merge_maps(base, over, where, problems)
+
+
+def _keeps_name(over: Entry | None) -> bool:
+    """Whether the earlier name stays under this `external`, or under the `name` in it."""
+    if over is None:
+        return True
+    node = over.node
+    is_empty = _keeps_name(node.entries.get("name")) if isinstance(node, MapNode) else is_null(node)
+    return is_empty and node.directive is Directive.NONE
 
 
 def _ingress(base: Node, over: Node, where: Where, problems: Problems) -> Node:

@@ -6,11 +6,14 @@ from orb.manifest import load
 from tests.manifest.loading import loaded, refusal, warnings_of
 
 WEB = "services: {web: {image: web, volumes: ['data:/data']}}\n"
+EMPTY = ("null", "{}", "{name: null}")
 OLD = WEB + "volumes: {data: {external: {name: prod}}}\n"
 
 
 @pytest.mark.parametrize("kind", ["volumes", "networks", "secrets"])
-@pytest.mark.parametrize("name", ["staging", "''", "!reset prod", "staging, external: null"])
+@pytest.mark.parametrize(
+    "name", ["staging", "''", "!reset prod", *(f"staging, external: {empty}" for empty in EMPTY)]
+)
 def test_a_name_does_not_silently_lose_to_the_old_notation(tmp_path, kind, name):
     text = (
         f"services: {{web: {{image: web}}}}\n{kind}:\n  data: {{external: {{name: prod}}}}\n"
@@ -30,6 +33,8 @@ def test_a_name_does_not_silently_lose_to_the_old_notation(tmp_path, kind, name)
         ("{name: null}", "prod"),
         ("{external: {name: staging}}", "staging"),
         ("{external: !reset null, name: staging}", "staging"),
+        ("{external: {name: !reset null}, name: staging}", "staging"),
+        ("{external: !override {}, name: staging}", "staging"),
         ("{external: !override true, name: staging}", "staging"),
         ("!override {name: staging}", "staging"),
     ],
