@@ -22,6 +22,9 @@ FAILS_FOR_PER_NODE_S: Final = 0.05
 """Added for each node of the cluster: handshakes time out while all connect at once."""
 FORGET_AFTER_S: Final = 60.0
 """An agent that has not called for this long no longer counts."""
+JUST_DOWN_MS: Final = 20_000
+"""A node that is down still counts for this long. If a firewall drops its packets, its agent needs
+longer to say so than the leader waits for it."""
 PAUSE_FIRST_S: Final = 30.0
 """The pause after an attempt. It doubles, because there may be no server that all nodes reach."""
 PAUSE_S_MAX: Final = 86_400.0
@@ -100,7 +103,7 @@ class UnreachedLeader:
 
     def _count_outside(self, status: LogStatus, *, counts_down: bool) -> int:
         """The nodes that the leader misses, and whose agents keep failing to connect to it. Those
-        that are down have lost their tasks already, while ready ones may not reach this server."""
+        that are long down have lost their tasks, while ready ones may not reach this server."""
         nodes, since_s = self._state.nodes, self._clock.monotonic() - FORGET_AFTER_S
         self._failures = {
             name: one
@@ -114,5 +117,10 @@ class UnreachedLeader:
         return sum(
             one.last_s - one.first_s >= for_s
             for name, one in self._failures.items()
-            if counts_down or nodes[name].status is not NodeStatus.DOWN
+            if counts_down or not self._is_long_down(nodes[name])
         )
+
+    def _is_long_down(self, node: Node) -> bool:
+        """The time is from the clock of a leader, which may be ahead."""
+        is_recent = abs(self._clock.now() - node.status_since) <= JUST_DOWN_MS
+        return node.status is NodeStatus.DOWN and not is_recent

@@ -9,7 +9,7 @@ from controlplane.unreached_leader import UnreachedLeader
 from orb.concurrency import run_until_first_ends
 from orb.lifecycle import NodeStatus
 from tests.api.looks import an_agreement
-from tests.factories import a_node, a_state_with
+from tests.factories import NOW, a_node, a_state_with
 from tests.virtual_time import LoopClock, run
 
 FOLLOWING = replace(an_agreement(), role=Role.FOLLOWER)
@@ -20,9 +20,12 @@ NODES = {
     "e": {"status": NodeStatus.READY, "certificate_ends": 1},
     "v": {"status": NodeStatus.READY, "certificate_ends": 2**60},
     "s": {"status": NodeStatus.SUSPECT},
-    "d": {"status": NodeStatus.DOWN, "certificate_ends": 1},
+    "d": {"status": NodeStatus.DOWN, "certificate_ends": 1, "status_since": NOW - 20_000},
+    "a": {"status": NodeStatus.DOWN, "status_since": NOW + 3_600_000},
+    "j": {"status": NodeStatus.DOWN, "status_since": NOW - 10_000},
 }
-"""Ready; ready with an expired or a valid certificate; suspect; down."""
+"""Ready; ready with an expired or a valid certificate; suspect; down; down by a clock that is
+ahead; just down."""
 
 
 def attempts(nodes, callers=1, *, says=lambda _: LEADER, status=lambda _: FOLLOWING, seconds=30):
@@ -62,9 +65,14 @@ def test_at_least_as_many_nodes_must_be_outside_as_the_leader_hears(nodes, calle
     assert attempts(nodes, callers) == tried
 
 
-@pytest.mark.parametrize(("nodes", "tried"), [("ddr", []), ("sdrr", []), ("dds", [7])])
+@pytest.mark.parametrize(("nodes", "tried"), [("ddr", []), ("aar", []), ("sdrr", []), ("dds", [7])])
 def test_no_ready_node_is_put_at_risk_for_nodes_that_are_down(nodes, tried):
     assert attempts(nodes, 2) == tried
+
+
+def test_a_node_that_went_down_before_its_agent_could_tell_counts_once():
+    """With two nodes, or a third one that was drained, no brake keeps it suspect."""
+    assert attempts("jr", seconds=300) == [7]
 
 
 @pytest.mark.parametrize(("nodes", "tried"), [("sse", []), ("ssvd", [7])])
