@@ -96,10 +96,14 @@ class NamedServers:
         was reached in another way."""
         return [one for one in self._unreached if one != self._met]
 
-    def note_no_session(self, named: str = "", *, may_lead: bool) -> None:
-        """Record an attempt at a server that has *named* the leader, or that *may_lead* itself."""
-        self._leader = named or self._leader
-        if may_lead:
+    def note_leader(self, address: str) -> None:
+        """Record the address that a server has named as that of the leader, if any."""
+        self._leader = address or self._leader
+
+    def note_no_session(self, address: str, members: Collection[str]) -> None:
+        """Record that a server has refused this agent or kept it waiting. That may be the leader,
+        unless it is known as another of the *members*."""
+        if address == self._leader or address not in members:
             self._met = self._leader
 
     def note_session(self) -> None:

@@ -146,7 +146,8 @@ class Session:
             return self._after_break(address, link, broken)
         except TimeoutError:
             self._patience.timed_out(address)
-            self._named.note_no_session(may_lead=link is not None and link.is_connected())
+            if link is not None and link.is_connected():
+                self._named.note_no_session(address, self._told)
             self._note_failure(address, "it does not answer")
         except (Gap, OrbError) as error:
             self._patience.failed()
@@ -165,7 +166,9 @@ class Session:
         self._parts.meshing.end(is_denied=isinstance(broken, LinkDenied))
         is_after_timeout = self._patience.silences > 0
         self._patience.failed(broken.leader)
-        self._named.note_no_session(broken.leader, may_lead=broken.is_from_leader)
+        self._named.note_leader(broken.leader)
+        if broken.is_from_leader:
+            self._named.note_no_session(address, self._told)
         is_hint = broken.leader not in {"", address, self._failed}
         if is_hint or (link is not None and link.fall_back()):
             return broken.leader if is_hint else address
@@ -189,7 +192,7 @@ class Session:
                 await self._send_hello(call, facts)
                 first = await call.receive()
             if first is not None:
-                self._check_cluster(first.welcome)
+                self._check_cluster(first.welcome, address)
             self.server, self._unanswered, self._detours = address, 0, 0
             self._patience.succeeded()
             self._named.note_session()
@@ -222,13 +225,13 @@ class Session:
             hello.node_addresses = checksum
         await call.send(pb.AgentMessage(hello=hello))
 
-    def _check_cluster(self, welcome: pb.Welcome) -> None:
+    def _check_cluster(self, welcome: pb.Welcome, address: str) -> None:
         """Remember the first cluster. Raises Conflict for a foreign or left-over server."""
         is_new = not self._parts.cluster.known()
         try:
             accept(self._parts.cluster, welcome.cluster, welcome.recoveries)
         except Conflict as refusal:
-            self._named.note_no_session(may_lead=True)
+            self._named.note_no_session(address, self._told)
             if isinstance(refusal, LeftOver):
                 self._wait_max_ms = RETRY_LEFT_OVER_MS
             if not self._has_warned_of_cluster:  # warn at once, then as often as of other failures
@@ -251,7 +254,7 @@ class Session:
         while message is not None:
             match message.WhichOneof("message"):
                 case "welcome":
-                    self._check_cluster(message.welcome)
+                    self._check_cluster(message.welcome, self.server)
                     self._heartbeats.ask(message.welcome.heartbeat_ms)
                     self._patience.factor = message.welcome.patience
                     servers = message.welcome.servers  # another address may be a load balancer

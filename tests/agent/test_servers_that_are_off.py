@@ -179,6 +179,7 @@ def test_followers_are_told_of_a_leader_that_accepts_no_connection(leader: str, 
 @pytest.mark.parametrize(("state", "told"), [("n", []), ("b", []), ("k", ["0"])])
 def test_a_leader_that_is_reached_at_another_address_is_not_reported(state: str, told: list[str]):
     site = Site("-Lff", "123")
+    site.members = ["0", "2", "3"]  # 1 is another address of 0
 
     async def last_hellos(named: str, states: str) -> list[list[str]]:
         site.states, site.named = states, named
@@ -192,5 +193,19 @@ def test_a_leader_that_is_reached_at_another_address_is_not_reported(state: str,
         site.states = "-Lff"
         await asyncio.sleep(200)
         assert await last_hellos("0", "-fff") == [["0"]] * 4
+
+    site.play(story)
+
+
+@pytest.mark.parametrize("other", ["b", "n"])
+def test_another_server_that_hangs_or_refuses_does_not_excuse_the_leader(other: str):
+    site = Site("Lff", "012")
+
+    async def story() -> None:
+        site.states, site.named = f"{other}rf", "1"
+        site.break_session()
+        await asyncio.sleep(60)
+        calls = [link.call for link in site.servers.links if link.address == "2"]
+        assert list(calls[-1].sent[0].hello.unreached) == ["1"]
 
     site.play(story)
