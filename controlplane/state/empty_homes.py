@@ -30,4 +30,11 @@ def _would_start_empty(state: State, key: ReplicaKey) -> bool:
         return False
     if replica.home is None or replica.home not in state.nodes:
         return False
+    if 0 < service.spec.replicas < key.number and _shares_data(state, key):
+        return False  # it will not start, and each surplus one has a large group of its own
     return any(last_uses.missing_at(state, key, service.spec.task, replica.home))
+
+
+def _shares_data(state: State, key: ReplicaKey) -> bool:
+    ties = state.ties.get(key.owner.owner)
+    return ties is not None and key.service in ties.shares

@@ -6,6 +6,8 @@ from controlplane.state.commands import DeleteApp
 from orb.lifecycle import Availability, ReleaseStatus
 from orb.spec import Dependency, ServiceSpec
 from tests.factories import a_service_spec, a_volume
+from tests.reconcilers.settling import scaled
+from tests.reconcilers.test_cost_of_renames import calls
 from tests.reconcilers.test_down_in_pause import SHOP
 from tests.reconcilers.test_sibling_volumes import Cluster
 
@@ -19,16 +21,18 @@ def using(name: str, *volumes: str) -> ServiceSpec:
 DB, WEB, BACKUP = using("db", "pg"), using("web", "files"), using("backup", "files", "pg")
 
 
-def tied_by_a_backup() -> Cluster:
+def tied_by_a_backup(web: ServiceSpec = WEB) -> Cluster:
     """`pg` is on n1 and `files` on n2. The app returns with a service that needs both."""
-    cluster = Cluster()
+    cluster = Cluster(nodes=2)
     cluster.scale((DB,), 1)
     cluster.set_availability("n1", Availability.DRAINING)
-    cluster.scale((DB, WEB), 1)
+    cluster.apply_app(DB, web)
+    cluster.run(40, 2_000)
     cluster.set_availability("n1", Availability.ACTIVE)
     cluster.do(DeleteApp(app=SHOP))
     cluster.run(20, 10_000)
-    cluster.scale((DB, BACKUP, WEB), 1)
+    cluster.apply_app(DB, BACKUP, web)
+    cluster.run(40, 2_000)
     return cluster
 
 
@@ -54,3 +58,9 @@ def test_it_stays_while_it_is_tied() -> None:
         ["-"],
         ["-"],
     ]
+
+
+def test_surplus_replicas_that_wait_do_not_make_a_release_costly() -> None:
+    cluster = tied_by_a_backup(scaled(WEB, 40))
+    usual = calls(lambda: cluster.apply_app(DB, BACKUP, scaled(WEB, 41)))
+    assert calls(lambda: cluster.apply_app(DB, BACKUP, scaled(WEB, 20))) < 1.5 * usual
