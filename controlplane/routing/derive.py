@@ -19,7 +19,7 @@ from controlplane.routing.moved_entry_points import (
 )
 from controlplane.routing.renumbered import Numbered, numbered_anew, renumbered, with_new_numbers
 from controlplane.state import certificates, claims
-from controlplane.state.former_revisions import app_spec_of
+from controlplane.state.former_revisions import app_spec_of, is_outgoing
 from controlplane.state.indexes import may_serve
 from controlplane.state.shares import is_in_steps, weights
 from controlplane.state.sidecars import awaits_first_sidecar, missing_sidecar
@@ -297,10 +297,21 @@ def _rules(
     """The rules in the spec, without those *left* to other services and with those *kept*."""
     if service.spec.ingress:
         mine = [one for one in service.spec.ingress if one.where not in left]
-        yield from _rules_of(state, service.spec, mine, app_spec_of(state, service.key), detours)
+        rules = _rules_of(state, service.spec, mine, app_spec_of(state, service.key), detours)
+        yield from _for_successor(state, rules) if is_outgoing(state, service.key) else rules
     if kept is not None:
         others = [one for one in kept.spec.ingress if one.where in kept.entry_points]
-        yield from _rules_of(state, kept.spec, others, kept.release, {})
+        yield from _for_successor(state, _rules_of(state, kept.spec, others, kept.release, {}))
+
+
+def _for_successor(state: State, rules: Iterable[Rule]) -> Iterator[Rule]:
+    """Rules that another service takes over also answer its challenges: the certificate is ordered
+    before its own rule is in a route."""
+    for rule in rules:
+        if rule.challenge or not certificates.is_wanted(state, rule.host):
+            yield rule
+        else:
+            yield replace(rule, challenge=certificates.thumbprint_for(state, rule.host))
 
 
 def _rules_of(

@@ -7,11 +7,12 @@ import pytest
 from controlplane.dispatcher.routes import Routes
 from controlplane.routing.derive import route_of
 from controlplane.state.tables import Service, State, Task
+from orb.certificates import Account
 from orb.ids import ServiceKey
 from orb.lifecycle import ReleaseStatus
 from orb.routes import Listen, Route, Rule
 from orb.spec import Port, ServiceSpec
-from orb.traffic import TLS_OFF, Ingress
+from orb.traffic import TLS_AUTO, TLS_OFF, Ingress
 from orb.work import BoundPort
 from tests.factories import (
     a_node,
@@ -194,3 +195,22 @@ def test_old_tasks_answer_at_the_number_that_a_release_gives_their_port() -> Non
         [(90, 32_002)],
     ]
     assert route.rules == (Rule(host="shop.example", target=91),)
+
+
+@pytest.mark.parametrize("is_removed", [False, True])
+@pytest.mark.parametrize(("tls", "challenge"), [(TLS_AUTO, "print"), (TLS_OFF, "")])
+def test_the_former_owner_of_a_host_answers_the_challenges_of_the_new_one(
+    tls: str, challenge: str, *, is_removed: bool
+) -> None:
+    """The certificate is ordered at once, while the new owner's rule is in no route."""
+    before, host = spec("web", INSIDE, host=HOST), replace(HOST, tls=tls)
+    front = a_service("front", spec=spec("front", INSIDE, host=host), revision=2)
+    web = a_service(spec=before if is_removed else spec("web", INSIDE))
+    state = state_after(before, [front, web], task(1, "web/1"))
+    state.apps[WEB.owner] = replace(state.apps[WEB.owner], outgoing=("web",) * is_removed)
+    state.issuer = "https://acme.example/directory"
+    state.account = Account(directory=state.issuer, url="https://u", digest="", thumbprint="print")
+    assert [the_route(state, key).rules for key in (FRONT, WEB)] == [
+        (),
+        (Rule(host=HOST.host, target=80, challenge=challenge),),
+    ]
