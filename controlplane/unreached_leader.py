@@ -22,9 +22,6 @@ FAILS_FOR_PER_NODE_S: Final = 0.05
 """Added for each node of the cluster: handshakes time out while all connect at once."""
 FORGET_AFTER_S: Final = 60.0
 """An agent that has not called for this long no longer counts."""
-JUST_DOWN_MS: Final = 20_000
-"""A node that is down still counts for this long. If a firewall drops its packets, its agent needs
-longer to say so than the leader waits for it."""
 PAUSE_FIRST_S: Final = 30.0
 """The pause after an attempt. It doubles, because there may be no server that all nodes reach."""
 PAUSE_S_MAX: Final = 86_400.0
@@ -78,7 +75,7 @@ class UnreachedLeader:
             status, nodes = self._status(), self._state.nodes.values()
             ready = [node for node in nodes if node.status is NodeStatus.READY]
             outside = self._count_outside(status, counts_down=not ready)
-            if outside >= max(1, len(ready)) and self._can_reconnect(ready):
+            if self._outweighs(outside, len(ready)) and self._can_reconnect(ready):
                 log.warning(
                     "nodes cannot connect to the leader: this server tries to take over",
                     leader=status.leader,
@@ -89,6 +86,11 @@ class UnreachedLeader:
                 take_over()
                 await self._clock.sleep(pause_s)
                 pause_s = min(2 * pause_s, PAUSE_S_MAX)
+
+    def _outweighs(self, outside: int, ready: int) -> bool:
+        """The ready nodes may not reach this server. With equal numbers, the servers would then
+        take turns, and both halves lose their tasks, unless the brake keeps them."""
+        return outside > ready or (outside == ready > 0 and self._state.brake_since is not None)
 
     def _can_reconnect(self, nodes: Collection[Node]) -> bool:
         """A session outlives the certificate of its node, but not a change of leader."""
@@ -103,7 +105,7 @@ class UnreachedLeader:
 
     def _count_outside(self, status: LogStatus, *, counts_down: bool) -> int:
         """The nodes that the leader misses, and whose agents keep failing to connect to it. Those
-        that are long down have lost their tasks, while ready ones may not reach this server."""
+        that are down have lost their tasks already, while ready ones may not reach this server."""
         nodes, since_s = self._state.nodes, self._clock.monotonic() - FORGET_AFTER_S
         self._failures = {
             name: one
@@ -117,10 +119,5 @@ class UnreachedLeader:
         return sum(
             one.last_s - one.first_s >= for_s
             for name, one in self._failures.items()
-            if counts_down or not self._is_long_down(nodes[name])
+            if counts_down or nodes[name].status is not NodeStatus.DOWN
         )
-
-    def _is_long_down(self, node: Node) -> bool:
-        """The time is from the clock of a leader, which may be ahead."""
-        is_recent = abs(self._clock.now() - node.status_since) <= JUST_DOWN_MS
-        return node.status is NodeStatus.DOWN and not is_recent

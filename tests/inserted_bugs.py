@@ -269,7 +269,7 @@ BUGS = (
     Bug(
         "one-node-deposes-the-leader",
         "controlplane/unreached_leader.py",
-        "if outside >= max(1, len(ready)) and",
+        "if self._outweighs(outside, len(ready)) and",
         "if outside and",
         "tests/test_unreached_leader.py",
     ),

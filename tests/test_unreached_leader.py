@@ -1,4 +1,4 @@
-"""A follower takes over if half of the nodes reach it, but cannot connect to the leader."""
+"""A follower takes over if most nodes reach it, but cannot connect to the leader."""
 
 from dataclasses import replace
 
@@ -20,20 +20,20 @@ NODES = {
     "e": {"status": NodeStatus.READY, "certificate_ends": 1},
     "v": {"status": NodeStatus.READY, "certificate_ends": 2**60},
     "s": {"status": NodeStatus.SUSPECT},
-    "d": {"status": NodeStatus.DOWN, "certificate_ends": 1, "status_since": NOW - 20_000},
-    "a": {"status": NodeStatus.DOWN, "status_since": NOW + 3_600_000},
-    "j": {"status": NodeStatus.DOWN, "status_since": NOW - 10_000},
+    "d": {"status": NodeStatus.DOWN, "certificate_ends": 1},
 }
-"""Ready; ready with an expired or a valid certificate; suspect; down; down by a clock that is
-ahead; just down."""
+"""Ready; ready with an expired or a valid certificate; suspect; down."""
 
 
-def attempts(nodes, callers=1, *, says=lambda _: LEADER, status=lambda _: FOLLOWING, seconds=30):
+def attempts(
+    nodes, callers=1, *, says=lambda _: LEADER, status=lambda _: FOLLOWING, seconds=30, brake=None
+):
     """The seconds in which the follower tries to take over. A letter gives the status of each node.
     The first *callers* call every 3 s with what *says* returns for that second, unless it is None.
     """
     clock, tried = LoopClock(), []
     state = a_state_with(*(replace(a_node(f"n{at}"), **NODES[one]) for at, one in enumerate(nodes)))
+    state.brake_since = brake
     follower = UnreachedLeader(lambda: status(clock.monotonic()), lambda _: ADDRESSES, state, clock)
 
     async def call():
@@ -53,7 +53,8 @@ def attempts(nodes, callers=1, *, says=lambda _: LEADER, status=lambda _: FOLLOW
     [
         ("s", 1, [7]),
         ("ssr", 2, [7]),
-        ("srd", 1, [7]),
+        ("srd", 1, []),
+        ("ssrr", 2, []),
         ("srr", 1, []),
         ("sss", 0, []),
         ("r", 1, []),
@@ -61,18 +62,23 @@ def attempts(nodes, callers=1, *, says=lambda _: LEADER, status=lambda _: FOLLOW
         ("s" * 200, 200, [16]),
     ],
 )
-def test_at_least_as_many_nodes_must_be_outside_as_the_leader_hears(nodes, callers, tried):
+def test_more_nodes_must_be_outside_than_the_leader_hears(nodes, callers, tried):
     assert attempts(nodes, callers) == tried
 
 
-@pytest.mark.parametrize(("nodes", "tried"), [("ddr", []), ("aar", []), ("sdrr", []), ("dds", [7])])
+@pytest.mark.parametrize(("nodes", "callers", "tried"), [("ssr", 1, [7]), ("sssrr", 1, [])])
+def test_as_many_are_enough_while_the_brake_keeps_all_tasks(nodes, callers, tried):
+    """As when one of three machines fails, and the next leader hears only its own agent."""
+    assert attempts(nodes, callers, brake=NOW) == tried
+
+
+def test_the_brake_alone_replaces_no_leader():
+    assert attempts("s", says=lambda second: None if second else LEADER, brake=NOW) == []
+
+
+@pytest.mark.parametrize(("nodes", "tried"), [("ddr", []), ("sdrr", []), ("dds", [7])])
 def test_no_ready_node_is_put_at_risk_for_nodes_that_are_down(nodes, tried):
     assert attempts(nodes, 2) == tried
-
-
-def test_a_node_that_went_down_before_its_agent_could_tell_counts_once():
-    """With two nodes, or a third one that was drained, no brake keeps it suspect."""
-    assert attempts("jr", seconds=300) == [7]
 
 
 @pytest.mark.parametrize(("nodes", "tried"), [("sse", []), ("ssvd", [7])])
