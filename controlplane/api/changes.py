@@ -7,6 +7,7 @@ from weakref import WeakValueDictionary
 
 from controlplane.api import checks
 from controlplane.api.awaited_rules import await_rules
+from controlplane.api.certificates import notes_on_other_names
 from controlplane.api.checks import (
     ORIGINS_RULES,
     check_declared,
@@ -162,6 +163,9 @@ class Changes:
             command = replace(command, origin=request.origin)
         self._warnings.add(request, notes)  # the caller may give up while the release is made
         reply = await self._released(state, app, command, request, author, trace)
+        if reply.changed:
+            notes += notes_on_other_names(state, app)
+            self._warnings.add(request, notes)
         if before is not None:  # only now: the checks above must not grow old
             course = await rehearsed_in_time(before, command, app, look.now)
             notes += notes_on_outside_volumes(course, command.spec)

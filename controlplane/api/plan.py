@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import Final
 
 from controlplane.api.capacity import idle_though_full
+from controlplane.api.certificates import notes_on_other_names
 from controlplane.api.changes import Looks
 from controlplane.api.checks import (
     as_understood,
@@ -124,6 +125,7 @@ def _rehearse(
     if view.changed and (made := releases.current(course.after, app)) is not None:
         warnings = (*warnings, *notes_on_replaced_data(state, app, made.spec))
         warnings = (*warnings, *notes_on_unchecked_ports(state, app, made.spec))
+        warnings = (*warnings, *notes_on_other_names(course.after, app))
     notes = notes_on_outside_volumes(course, command.spec) if isinstance(command, ApplyApp) else ()
     return replace(view, changes=(*view.changes, *warnings), notes=(*view.notes, *notes))
 
