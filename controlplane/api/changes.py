@@ -194,7 +194,11 @@ class Changes:
             return _reply(command.app.app, first, self._warnings.of(request))
         await check_former_images(state, self._images, command)
         await checks.check_undo(state, command)
-        return await self._released(state, command.app, command, request, author, trace)
+        reply = await self._released(state, command.app, command, request, author, trace)
+        notes = notes_on_other_names(state, command.app) if reply.changed else ()
+        self._warnings.add(request, notes)
+        reply.changes.extend(notes)
+        return reply
 
     async def restart(self, request: pb.RestartRequest, author: str, trace: str) -> pb.ApplyReply:
         """Replace the tasks of services without a change of their specs."""

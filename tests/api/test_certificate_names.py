@@ -1,4 +1,4 @@
-"""`plan` and `apply` warn of a certificate in a secret that is for another host."""
+"""`plan`, `apply` and `undo` warn of a certificate in a secret that is for another host."""
 
 from dataclasses import replace
 
@@ -45,3 +45,13 @@ async def test_the_secret_of_another_app_gets_none():
     server = Server(Real(nodes=1))
     await warnings(server, "beta", Ingress(host=OTHER, port=80, tls="cert"))
     assert await warnings(server, "shop", Ingress(host=HOST, port=80, tls="cert")) == [[], []]
+
+
+async def test_an_undo_that_returns_to_such_a_secret_gets_it_too():
+    server = Server(Real(nodes=1))
+    for host in (OTHER, HOST):
+        await warnings(server, "shop", Ingress(host=host, port=80, tls="cert"))
+        server.toy.run(60, step_ms=2_000)
+    request = pb.UndoRequest(app=types_pb2.AppKey(environment="default", app="shop"))
+    reply = await Changes(server, server, SystemClock()).undo(request, "ann", "")
+    assert [line for line in reply.changes if line.startswith("warning")] == [WARNING]
