@@ -44,6 +44,12 @@ _WORDS: Final[dict[str, ScalarValue]] = {
 _DIRECTIVES: Final = {"!reset": Directive.RESET, "!override": Directive.OVERRIDE}
 _CORE: Final = "tag:yaml.org,2002:"
 _MERGE: Final = f"{_CORE}merge"
+_ADDING_WORDS: Final = frozenset(
+    {"build", "dns", "dns_search", "env_file", "extra_hosts", "label_file", "tmpfs"}
+)
+"""Keys whose single value is merged with that of an earlier file."""
+_REPLACING_LISTS: Final = frozenset({"command", "entrypoint", "test"})
+"""Keys whose list replaces that of an earlier file."""
 
 
 @dataclass(slots=True)
@@ -149,15 +155,22 @@ def _place(file: str, mark: object) -> Place:
     return Place(file, line + 1, column + 1)
 
 
-def _loses_tag(anchored: Node, own: Node | None) -> bool:
-    """Whether *own* keeps earlier values that a tag in the *anchored* node removes."""
-    if own is not None and (isinstance(own, Scalar) or own.directive is not Directive.NONE):
+def _loses_tag(key: str, anchored: Node, own: Node | None) -> bool:
+    """Whether *own*, the value of *key*, keeps earlier values that a tag in the *anchored* node
+    removes."""
+    if own is not None and own.directive is not Directive.NONE:
         return False
     if anchored.directive is not Directive.NONE:
-        return True
+        if isinstance(own, Scalar):
+            return key in _ADDING_WORDS
+        return not (isinstance(own, ListNode) and key in _REPLACING_LISTS)
     inner = own.entries if isinstance(own, MapNode) else {}
     return isinstance(anchored, MapNode) and any(
-        _loses_tag(entry.node, inner[name].node if name in inner else None)
+        _loses_tag(
+            key if key == "extra_hosts" else name,  # each host collects addresses
+            entry.node,
+            inner[name].node if name in inner else None,
+        )
         for name, entry in anchored.entries.items()
     )
 
@@ -239,7 +252,7 @@ class _Composer:
         places += [
             own.key_place
             for name, own in entries.items()
-            if name in source.entries and _loses_tag(source.entries[name].node, own.node)
+            if name in source.entries and _loses_tag(name, source.entries[name].node, own.node)
         ]
         message = (
             "unlike in Compose, the `!reset` or `!override` of the anchor does not apply here: "

@@ -50,6 +50,15 @@ def test_clear_overrides_of_the_old_notation_apply(tmp_path, override, name):
         ("{ports: !reset []}", "{<<: *a, ports: ['443:443']}", 17),
         ("{environment: {DEBUG: !reset null}}", "{<<: *a, environment: {A: b}}", 17),
         ("!override {A: b}", "{environment: {<<: *a}}", 23),
+        ("{env_file: !reset []}", "{<<: *a, env_file: prod.env}", 17),
+        ("{dns: !override [10.0.0.1]}", "{<<: *a, dns: 10.0.0.2}", 17),
+        ("{build: {args: !reset {}}}", "{<<: *a, build: .}", 17),
+        ("{extra_hosts: {db: !reset null}}", "{<<: *a, extra_hosts: {db: 10.0.0.2}}", 17),
+        ("{environment: {DEBUG: !reset null}}", "{<<: *a, environment: null}", 17),
+        ("{environment: {DEBUG: !reset null}}", "{<<: *a, environment: {DEBUG: ''}}", None),
+        ("{env_file: !reset []}", "{<<: *a, env_file: !override prod.env}", None),
+        ("{command: !override [a]}", "{<<: *a, command: [b]}", None),
+        ("{healthcheck: {test: !reset []}}", "{<<: *a, healthcheck: {test: [CMD, b]}}", None),
         ("{ports: !reset []}", "{<<: *a, ports: !override ['443:443']}", None),
         ("{ports: !reset []}", "{<<: *a}", None),
         ("{ports: !reset []}", "!override {<<: *a, image: web, ports: ['443:443']}", None),
@@ -59,6 +68,7 @@ def test_clear_overrides_of_the_old_notation_apply(tmp_path, override, name):
     ],
 )
 def test_a_tag_that_only_compose_takes_from_an_anchor_is_named(tmp_path, anchor, web, column):
+    (tmp_path / "prod.env").touch()
     text = f"services: {{web: {{image: web}}}}\n---\nx-a: &a {anchor}\nservices:\n  web: {web}\n"
     said = (
         f"compose.yaml:5:{column}: warning: unlike in Compose, the `!reset` or `!override` of the "
