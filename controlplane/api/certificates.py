@@ -1,6 +1,5 @@
 """Views of the certificates of host names: issuer, expiry and problems."""
 
-import threading
 from collections.abc import Iterator
 from typing import Final
 
@@ -22,7 +21,7 @@ from orb.certificates import (
 )
 from orb.cluster import CertificateView
 from orb.errors import InvalidInput, NotFound
-from orb.ids import AppKey, Millis, ServiceKey
+from orb.ids import Millis, ServiceKey
 from orb.tls_renewal import day, ends_soon
 from orb.traffic import TLS_AUTO, TLS_OFF
 from orb.v1 import control_pb2 as pb
@@ -35,8 +34,6 @@ RETRY_TAKES_MS_MAX: Final = 3_600_000
 leader has yet to ask whether the directory wants an early renewal."""
 
 _READ: Final[dict[str, pem.Chain | str]] = {}
-_READING: Final = threading.Lock()
-"""Plans use the cache from their threads."""
 
 
 def certificates(look: Look, wanted: Filter) -> Iterator[CertificateView]:
@@ -213,18 +210,6 @@ def of_service(look: Look, service: Service) -> Iterator[str]:
                 yield f"{host} waits for its certificate by {view.source}: without TLS until then"
 
 
-def notes_on_other_names(state: State, app: AppKey) -> tuple[str, ...]:
-    """A warning for each host that a secret of the app does not cover, in the state after a
-    release. The secret applies at once, also to the paths of other apps."""
-    return tuple(
-        f"warning: the certificate in the secret {tls} is not for {host}: clients may reject all "
-        "paths of that host. Name another secret with `tls`"
-        for host, tls, key in _rules(state, Filter(environment=app.environment, app=app.app))
-        if tls != TLS_AUTO
-        if not isinstance(read := _in_secret(state, tls, key)[1], str) and not read.covers(host)
-    )
-
-
 def authority(state: State) -> pb.AuthorityReply:
     """The certificate of the cluster's own CA. Raises NotFound."""
     if state.authority is None:
@@ -344,15 +329,11 @@ def _why_rejected(chain: pem.Chain, now: Millis) -> str:
 
 def _chain(digest: str, content: bytes) -> pem.Chain | str:
     """The parsed certificate or the error; cached by digest."""
-    with _READING:
-        if (known := _READ.get(digest)) is not None:
-            return known
-    try:
-        read: pem.Chain | str = pem.read(content)
-    except InvalidInput as error:
-        read = error.message
-    with _READING:
+    if digest not in _READ:
         if len(_READ) >= CHAINS_MAX:
             del _READ[next(iter(_READ))]
-        _READ[digest] = read
-    return read
+        try:
+            _READ[digest] = pem.read(content)
+        except InvalidInput as error:
+            _READ[digest] = error.message
+    return _READ[digest]

@@ -7,7 +7,6 @@ from weakref import WeakValueDictionary
 
 from controlplane.api import checks
 from controlplane.api.awaited_rules import await_rules
-from controlplane.api.certificates import notes_on_other_names
 from controlplane.api.checks import (
     ORIGINS_RULES,
     check_declared,
@@ -29,6 +28,7 @@ from controlplane.api.one_time_work import (
     warnings_of_completed_work,
     warnings_of_stopped_work,
 )
+from controlplane.api.other_names import notes_on_other_names, warnings_of_other_names
 from controlplane.api.outside_volumes import (
     meets_outside_data,
     notes_on_outside_volumes,
@@ -251,6 +251,7 @@ class Changes:
         await checks.check_stored(look.state, environment, request.name, request.content)
         warnings = tuple(warnings_of_waiting_versions(look.state, environment, request.name))
         warnings += tuple(warnings_of_completed_work(look.state, command))
+        warnings += tuple(warnings_of_other_names(look.state, command))
         if request.spare_work:
             check_no_work_stops(look.state, command)
             warnings += warnings_of_stopped_work(look.state, command)

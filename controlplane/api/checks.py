@@ -15,6 +15,7 @@ from controlplane.api.environments import check_trust
 from controlplane.api.fixed_homes import check_fixed_homes
 from controlplane.api.kept_writers import check_kept_writers
 from controlplane.api.look import Look
+from controlplane.api.other_names import check_other_sites
 from controlplane.api.requests import app_named
 from controlplane.api.successors import check_successors
 from controlplane.certificates.web import off_the_loop
@@ -274,9 +275,11 @@ def shows_certificates(spec: AppSpec) -> bool:
 
 async def check_app(state: State, command: ApplyApp) -> None:
     """Raises InvalidInput unless each secret that a rule names holds a certificate and its key.
-    One that the app shows already must not hold up other changes."""
+    One that the app shows already must not hold up other changes. Raises Conflict if one would
+    break the site of another app."""
     brought = {digest_of(content): content for content in command.contents}
     shown = _shown(state, app_named(command))
+    contents: dict[str, bytes] = {}
     for secret in _certificates(command.spec):
         digest = secret.digest
         if secret.external:
@@ -285,6 +288,8 @@ async def check_app(state: State, command: ApplyApp) -> None:
         content = brought.get(digest) or state.blobs.get(digest)
         if content is not None and digest not in shown:
             await _check(state, app_named(command), secret.name, content)
+        contents[secret.name] = content or b""
+    check_other_sites(state, app_named(command), command.spec, contents)
 
 
 async def check_stored(state: State, environment: str, name: str, content: bytes) -> None:

@@ -7,7 +7,6 @@ from dataclasses import replace
 from typing import Final
 
 from controlplane.api.capacity import idle_though_full
-from controlplane.api.certificates import notes_on_other_names
 from controlplane.api.changes import Looks
 from controlplane.api.checks import (
     as_understood,
@@ -23,6 +22,7 @@ from controlplane.api.given_up_data import given_up, warnings_of_return
 from controlplane.api.kept_settings import with_kept_settings
 from controlplane.api.majorities import risks_of_change, warnings_of
 from controlplane.api.one_time_work import notes_on_repeated_work
+from controlplane.api.other_names import notes_on_other_names
 from controlplane.api.outside_volumes import notes_on_outside_volumes
 from controlplane.api.replaced_data import notes_on_other_apps, notes_on_replaced_data
 from controlplane.api.requests import app_named, apply_command, undo_command

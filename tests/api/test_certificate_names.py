@@ -1,19 +1,24 @@
-"""`plan`, `apply` and `undo` warn of a certificate in a secret that is for another host."""
+"""Changes warn of a certificate in a secret that is for another host, or refuse it."""
 
 from dataclasses import replace
 
 import pytest
 
 from controlplane.api.changes import Changes
+from controlplane.api.other_names import notes_on_other_names
 from controlplane.api.plan import Plans
+from controlplane.state.own_commands import MarkCertificates, PutCertificate
+from orb import pem
 from orb.clock import SystemClock
 from orb.contents import SecretSpec, digest_of
-from orb.traffic import TLS_AUTO, Ingress
+from orb.errors import Conflict
+from orb.traffic import TLS_AUTO, TLS_OFF, Ingress
 from orb.v1 import control_pb2 as pb
 from orb.v1 import types_pb2
 from orb.wire import to_message
-from tests.api.test_certificates import HOST, PAIR, shop
+from tests.api.test_certificates import AUTHORITY, DIRECTORY, HOST, PAIR, SPAN, WEB, a_state, shop
 from tests.api.test_majorities import Server
+from tests.factories import NOW
 from tests.reconcilers.test_joiners import Real
 
 OTHER = "b.example.com"
@@ -21,12 +26,27 @@ WARNING = (
     f"warning: the certificate in the secret cert is not for {OTHER}: clients may reject all paths "
     "of that host. Name another secret with `tls`"
 )
+PUBLIC = pem.issue(pem.issue(AUTHORITY, "ca.example.org", NOW)[0], OTHER, NOW)[0]
+PRIVATE = pem.issue(AUTHORITY, OTHER, NOW)[0]
+SITE = Ingress(host=OTHER, port=80)
+BETA = replace(SITE, path="/beta", tls="cert")
+REFUSAL = (
+    f"the certificate in the secret cert of beta is not for {OTHER}, and would replace the public "
+    "one of the whole host, also for shop.web"
+)
 
 
-async def warnings(server, app, rule):
+def a_request(app, rule, content=PAIR):
+    """Without a *content*, the secret is a stored one."""
+    secret = SecretSpec(name="cert", digest=digest_of(content) if content else "")
+    spec = replace(shop(rule, secrets=(replace(secret, external=not content),)), name=app)
+    contents = [content] if content else []
+    return pb.ApplyRequest(spec=to_message(spec, types_pb2.AppSpec), contents=contents)
+
+
+async def warnings(server, app, rule, content=PAIR):
     """Those of the plan, and those of the release."""
-    spec = replace(shop(rule, secrets=(SecretSpec(name="cert", digest=digest_of(PAIR)),)), name=app)
-    request = pb.ApplyRequest(spec=to_message(spec, types_pb2.AppSpec), contents=[PAIR])
+    request = a_request(app, rule, content)
     plan = (await Plans(server).plan(pb.PlanRequest(apply=request))).plan
     reply = await Changes(server, server, SystemClock()).apply(request, "ann", "")
     return [[line for line in one.changes if line.startswith("warning")] for one in (plan, reply)]
@@ -55,3 +75,83 @@ async def test_an_undo_that_returns_to_such_a_secret_gets_it_too():
     request = pb.UndoRequest(app=types_pb2.AppKey(environment="default", app="shop"))
     reply = await Changes(server, server, SystemClock()).undo(request, "ann", "")
     assert [line for line in reply.changes if line.startswith("warning")] == [WARNING]
+
+
+def test_the_warning_reads_no_key():
+    """Twenty RSA keys would stop the event loop for seconds, and the leader be replaced."""
+    chain = pem.certificates_of(PAIR)
+    state = a_state(shop(BETA, secrets=(SecretSpec(name="cert", digest=digest_of(chain)),)), chain)
+    assert notes_on_other_names(state, WEB.owner) == (WARNING,)
+
+
+async def stored(server, content, name="cert"):
+    """The warnings of `secret set`."""
+    request = pb.SetSecretRequest(environment="default", name=name, content=content)
+    reply = await Changes(server, server, SystemClock()).set_secret(request, "ann", "")
+    return [line for line in reply.changes if line.startswith("warning")]
+
+
+async def test_a_stored_secret_gets_a_warning_for_the_apps_that_show_it():
+    server = Server(Real(nodes=1))
+    await stored(server, PUBLIC)
+    await warnings(server, "beta", BETA, None)
+    await warnings(server, "shop", Ingress(host=HOST, port=80, tls="cert"))
+    changes = [(PAIR, "unused"), (PRIVATE, "cert"), (PAIR, "cert")]
+    expected = WARNING.replace(": ", ": beta: ", 1).partition(". Name")[0]
+    assert [await stored(server, *one) for one in changes] == [[], [], [expected]]
+
+
+async def a_site(rule=SITE, obtained=PUBLIC):
+    """A server with the app shop, for whose host the cluster has obtained a certificate."""
+    server = Server(Real(nodes=1))
+    await warnings(server, "shop", rule, PUBLIC)
+    server.toy.do(MarkCertificates(wanted=(OTHER,)))
+    if obtained:
+        server.toy.do(PutCertificate(host=OTHER, source=DIRECTORY, pem=obtained, span=SPAN))
+    return server
+
+
+async def test_a_path_must_not_take_the_public_certificate_from_the_site_of_another_app():
+    server, request = await a_site(), a_request("beta", BETA)
+    with pytest.raises(Conflict) as planned:
+        await Plans(server).plan(pb.PlanRequest(apply=request))
+    with pytest.raises(Conflict) as applied:
+        await Changes(server, server, SystemClock()).apply(request, "ann", "")
+    assert [planned.value.message, applied.value.message] == [REFUSAL] * 2
+
+
+async def test_nor_by_a_new_content_of_its_stored_secret():
+    server = await a_site()
+    await stored(server, PUBLIC)
+    assert await warnings(server, "beta", BETA, None) == [[], []]
+    with pytest.raises(Conflict) as refused:
+        await stored(server, PAIR)
+    assert refused.value.message == REFUSAL
+    assert server.toy.state.secrets["default", "cert"].digest == digest_of(PUBLIC)
+
+
+@pytest.mark.parametrize(
+    ("site", "obtained"),
+    [
+        (SITE, PRIVATE),
+        (SITE, None),
+        (replace(SITE, tls=TLS_OFF), None),
+        (replace(SITE, tls="cert"), None),
+        (replace(SITE, path="/beta/shop"), PUBLIC),
+    ],
+    ids=["private", "none", "without TLS", "its secret wins", "longer path"],
+)
+async def test_it_is_only_a_warning_if_no_public_site_is_lost(site, obtained):
+    assert await warnings(await a_site(site, obtained), "beta", BETA) == [[WARNING]] * 2
+
+
+async def test_behind_a_cdn_the_site_chooses_such_a_secret_and_a_path_can_then_renew_it():
+    server, renewed = await a_site(), pem.issue(PUBLIC, "origin.example.net", NOW)[0]
+    steps = [
+        ("shop", replace(SITE, tls="cert"), PAIR),
+        ("beta", BETA, PAIR),
+        ("shop", SITE, PAIR),
+        ("beta", BETA, renewed),
+    ]
+    told = [(await warnings(server, *step))[1] for step in steps]
+    assert told == [[WARNING], [WARNING], [], [WARNING]]

@@ -1,0 +1,112 @@
+"""Certificates in secrets that are for other names than their hosts.
+
+A secret applies to all paths of its host at once. A CDN may expect another name, so that is only a
+warning, unless it would take a public certificate from the site of another app.
+
+This runs on the event loop, so it reads no private keys: one of RSA takes up to 0.4 s.
+"""
+
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+
+from controlplane.routing.host_certificates import certificate_of
+from controlplane.state import claims, externals, releases
+from controlplane.state.commands import SetSecret
+from controlplane.state.tables import State
+from orb import pem
+from orb.contents import digest_of
+from orb.errors import Conflict, InvalidInput
+from orb.ids import AppKey, ServiceKey
+from orb.spec import AppSpec
+from orb.traffic import TLS_AUTO, TLS_OFF, Ingress
+
+Contents = Mapping[str, bytes]
+"""The contents of an app's secrets, by their names in the app."""
+_Rules = list[tuple[ServiceKey, Ingress]]
+
+
+def notes_on_other_names(state: State, app: AppKey) -> tuple[str, ...]:
+    """A warning for each host that a secret of the app does not cover, after a release."""
+    if (now := releases.current(state, app)) is None:
+        return ()
+    contents = {one.name: state.blobs.get(one.digest, b"") for one in now.spec.secrets}
+    return tuple(
+        f"warning: {_words(secret, host)}. Name another secret with `tls`"
+        for secret, host in _uncovered(now.spec, contents)
+    )
+
+
+def warnings_of_other_names(state: State, command: SetSecret) -> Iterator[str]:
+    """A warning for each host that the new content of a stored secret does not cover. Raises
+    Conflict like `check_other_sites`."""
+    stored = state.secrets.get((command.environment, command.name))
+    is_new = stored is None or stored.digest != digest_of(command.content)
+    for key, app in state.apps.items():
+        if key.environment != command.environment:
+            continue
+        spec = state.releases[key][app.release].spec
+        names = (one.name for one in spec.secrets if externals.is_stored_as(one, command.name))
+        contents = dict.fromkeys(names, command.content)
+        if is_new:  # else a retry, which must reach the remaining apps
+            check_other_sites(state, key, spec, contents)
+        for _, host in _uncovered(spec, contents):
+            yield f"warning: {key.app}: {_words(command.name, host)}"
+
+
+def check_other_sites(state: State, app: AppKey, spec: AppSpec, contents: Contents) -> None:
+    """Raises Conflict if a secret for other names would replace a public certificate of a host at
+    which another app has a shorter path. That app can still choose such a secret."""
+    for secret, host in _uncovered(spec, contents):
+        keys = [key for key in state.hosted.get(host, ()) if key.owner != app]
+        others = _with_tls(host, {key: state.services[key].spec.ingress for key in keys})
+        if not others:
+            continue
+        mine = _with_tls(host, {ServiceKey(*app, one.name): one.ingress for one in spec.services})
+        rules = sorted(others + mine, key=lambda each: (len(each[1].path.rstrip("/")), each[0]))
+        owner, site = rules[0]
+        user, shown = next(each for each in rules if each[1].tls != TLS_AUTO)
+        is_shown = user.owner == app and shown.tls == secret
+        if is_shown and owner.owner != app and _has_public_certificate(state, site):
+            name = claims.words(owner, app)
+            raise Conflict(
+                f"the certificate in the secret {secret} of {app.app} is not for {host}, and would "
+                f"replace the public one of the whole host, also for {name}",
+                remedy=(
+                    f"use a certificate for {host}, or leave out `tls`. If a CDN expects this one, "
+                    f"first name it in `tls` of {name}"
+                ),
+            )
+
+
+def _with_tls(host: str, rules: Mapping[ServiceKey, tuple[Ingress, ...]]) -> _Rules:
+    return [
+        (key, one) for key in rules for one in rules[key] if one.host == host and one.tls != TLS_OFF
+    ]
+
+
+def _has_public_certificate(state: State, site: Ingress) -> bool:
+    """Whether browsers may trust what nodes show now for a rule with `tls: auto`."""
+    content = state.blobs.get(certificate_of(state, None, site), b"")
+    return pem.trust(content) != pem.NO_TRUST and pem.read_certificate(content).covers(site.host)
+
+
+def _uncovered(spec: AppSpec, contents: Contents) -> list[tuple[str, str]]:
+    """The secrets among *contents* that rules name, each with a host that it does not cover."""
+    rules = (one for service in spec.services for one in service.ingress) if contents else ()
+    named = dict.fromkeys(
+        (one.tls, one.host) for one in rules if one.tls not in {TLS_AUTO, TLS_OFF}
+    )
+    chains: dict[str, pem.Chain] = {}
+    for name in contents.keys() & {name for name, _ in named}:
+        with suppress(InvalidInput):  # other checks and `status` report that
+            chains[name] = pem.read_certificate(contents[name])
+    return [
+        (name, host) for name, host in named if name in chains and not chains[name].covers(host)
+    ]
+
+
+def _words(secret: str, host: str) -> str:
+    return (
+        f"the certificate in the secret {secret} is not for {host}: clients may reject all paths "
+        "of that host"
+    )
