@@ -107,3 +107,19 @@ def test_later_clients_are_disconnected_until_the_event_loop_runs_again(port, ca
     assert caplog.messages == [
         "this server hangs: its clients are disconnected, so that they find a new leader"
     ]
+
+
+def test_disconnecting_ends_as_soon_as_the_event_loop_runs_again(port):
+    class Resuming(int):
+        """A port number that lets the event loop run while the first socket is examined."""
+
+        __hash__ = int.__hash__
+
+        def __eq__(self, other):
+            watch.note(leading())
+            return int(self) == other
+
+    watch, clients = HangWatch(Resuming(port.number)), [port.connect() for _ in range(3)]
+    watch.note(leading())
+    look(watch, LOOKS)
+    assert sum(map(has_ended, clients)) <= 1
