@@ -70,3 +70,20 @@ def is_for_servers(certificate: "x509.Certificate") -> bool:
         isinstance(one.value, x509.ExtendedKeyUsage) and purposes.isdisjoint(one.value)
         for one in certificate.extensions
     )
+
+
+def has_fitting_numbers(key: object) -> bool:
+    """False for a private RSA key that is damaged or has more than two primes. The check of the
+    library also tests the primes, which stops all threads for half a second with 4096 bits."""
+    from cryptography.hazmat.primitives.asymmetric import rsa
+
+    if not isinstance(key, rsa.RSAPrivateKey):
+        return True
+    own = key.private_numbers()
+    n, e = own.public_numbers.n, own.public_numbers.e
+    parts = ((own.p, own.dmp1), (own.q, own.dmq1))
+    return (
+        all(p > 1 and own.d % (p - 1) == d and d * e % (p - 1) == 1 for p, d in parts)
+        and own.p * own.q == n
+        and own.q * own.iqmp % own.p == 1
+    )

@@ -13,7 +13,7 @@ import re
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from orb.certificate_fields import is_for_servers, key_usage, rare_key
+from orb.certificate_fields import has_fitting_numbers, is_for_servers, key_usage, rare_key
 from orb.certificates import AUTHORITY_DAYS, DAY_MS, OWN_DAYS, Span
 from orb.errors import InvalidInput
 from orb.ids import Millis
@@ -279,7 +279,9 @@ def _key(pem: bytes) -> "PrivateKeyTypes":
     if found is None:
         raise InvalidInput("it contains no private key", remedy=REMEDY)
     try:
-        return load_pem_private_key(found.group(0), password=None)
+        # Only the public part of an RSA key is used here.
+        key = load_pem_private_key(found.group(0), None, unsafe_skip_rsa_key_validation=True)
+        return key if has_fitting_numbers(key) else load_pem_private_key(found.group(0), None)
     except TypeError:
         why = "its private key is encrypted with a password"
         raise InvalidInput(why, remedy="Decrypt it: `openssl pkey -in key.pem`.") from None

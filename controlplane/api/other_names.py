@@ -3,7 +3,7 @@
 A secret applies to all paths of its host at once. A CDN may expect another name, so that is only a
 warning, unless it would take a public certificate from the site of another app.
 
-This runs on the event loop, so it reads no private keys: one of RSA takes up to 0.4 s.
+This runs on the event loop, so it reads no private keys.
 """
 
 from collections.abc import Iterator, Mapping

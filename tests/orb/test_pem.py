@@ -2,6 +2,8 @@
 
 import base64
 import ssl
+import time
+import timeit
 from collections.abc import Callable
 from pathlib import Path
 
@@ -114,6 +116,37 @@ def test_keys_of_every_kind_are_read(form: PrivateFormat) -> None:
         chain = self_signed(key, algorithm)
         assert pem.read(chain + text).names == (HOST,)
         assert pem.read(text + chain).names == (HOST,)
+
+
+def rsa_certificate(**changed: int) -> tuple[rsa.RSAPrivateKey, bytes]:
+    """A key, and its certificate followed by the key with the *changed* amounts added."""
+    key = rsa.generate_private_key(65537, 2048)
+    own = key.private_numbers()
+    numbers = {
+        name: getattr(own, name) + changed.get(name, 0)
+        for name in ("p", "q", "d", "dmp1", "dmq1", "iqmp")
+    }
+    written = rsa.RSAPrivateNumbers(**numbers, public_numbers=own.public_numbers).private_key(
+        unsafe_skip_rsa_key_validation=True
+    )
+    text = written.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+    return key, self_signed(key, hashes.SHA256()) + text
+
+
+@pytest.mark.parametrize("number", ["d", "dmp1", "dmq1", "iqmp"])
+def test_an_rsa_key_with_one_wrong_number_is_refused(number: str) -> None:
+    with pytest.raises(InvalidInput, match="its private key is damaged"):
+        pem.read(rsa_certificate(**{number: 2})[1])
+
+
+def test_reading_an_rsa_key_costs_a_fraction_of_testing_its_primes() -> None:
+    key, text = rsa_certificate()
+    alone = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+
+    def cost(work: Callable[[], object]) -> float:
+        return min(timeit.repeat(work, timer=time.thread_time, number=1, repeat=3))
+
+    assert cost(lambda: pem.read(text)) < cost(lambda: load_pem_private_key(alone, None)) / 4
 
 
 def swapped() -> bytes:
