@@ -87,3 +87,42 @@ def test_a_crash_of_one_does_not_stop_the_other() -> None:
     toy.behaviour = breaks(newest(toy, "job/1").id)
     toy.run(30)
     assert toy.living() == APART
+
+
+def after(name: str, spec: ServiceSpec) -> ServiceSpec:
+    return replace(spec, depends_on=(Dependency(service=name),))
+
+
+@pytest.mark.parametrize(("cpus", "revision"), [(30, 1), (20, 3)])
+def test_it_leaves_the_room_beside_its_sharer_to_one_with_data_there(
+    cpus: int, revision: int
+) -> None:
+    db = service("db", "own", cpus=30)
+    toy = running(
+        on("n1", service("job", cpus=cpus)), on("n2", service("web", cpus=10)), on("n2", db)
+    )
+    toy.deaf = ["n2"]
+    toy.apply_app(on("n1", service("job", cpus=cpus)), on("n2", service("web", cpus=10)), db)
+    toy.run(1)
+    toy.apply_app(service("job", "z", cpus=cpus), after("job", service("web", "z", cpus=10)), db)
+    toy.run(1)
+    assert (toy.where("db/1"), newest(toy, "job/1").revision) == ([], revision)
+
+
+@pytest.mark.parametrize(("cpus", "revision"), [(30, 1), (20, 3)])
+def test_it_leaves_that_room_to_one_that_waits_beside_another_sharer(
+    cpus: int, revision: int
+) -> None:
+    old = on("n1", service("job", cpus=cpus)), on("n2", service("web", cpus=5))
+    filler = on("n2", service("filler", cpus=40))
+    toy = running(*old, filler, on("n3", service("db", cpus=30)), on("n2", service("log", cpus=5)))
+    toy.deaf = ["n2"]
+    pair = service("db", "y", cpus=30), after("db", service("log", "y", cpus=5))
+    others = *pair, replace(filler, replicas=0)
+    toy.apply_app(*old, *others)
+    toy.run(1)
+    toy.apply_app(
+        service("job", "z", cpus=cpus), after("job", service("web", "z", cpus=5)), *others
+    )
+    toy.run(1)
+    assert (toy.where("db/1"), newest(toy, "job/1").revision) == (["-"], revision)

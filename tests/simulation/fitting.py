@@ -14,6 +14,7 @@ from orb.lifecycle import NodeStatus
 from orb.resources import Resources
 from orb.spec import PublishMode, TaskSpec
 from tests.simulation.named_volumes import explicit_names, names_had_on, nodes_with_named_data
+from tests.simulation.sharers import has_no_room_beside_closed_sharer, has_no_room_with_its_sharers
 
 
 def fits_nowhere(state: State, service: Service, task: Task) -> bool:
@@ -37,7 +38,8 @@ def fits_nowhere(state: State, service: Service, task: Task) -> bool:
     if home is None and (
         _gets_data_on_unfit_node(state, service, task)
         or _has_no_node_with_its_sharers(state, task.replica)
-        or _has_no_room_with_its_sharers(state, task.replica)
+        or has_no_room_with_its_sharers(state, task.replica)
+        or has_no_room_beside_closed_sharer(state, task)
         or (most and _joins_full_node(state, service.spec.task, task))
     ):
         return True
@@ -112,37 +114,6 @@ def _has_waited_in_vain(state: State, key: ReplicaKey) -> bool:
     """Whether its only tasks of the newest revision were given up without a node."""
     new = [one for one in state.tasks_in(key) if one.revision == state.services[key.owner].revision]
     return bool(new) and not any(one.wanted or one.node for one in new)
-
-
-def _has_no_room_with_its_sharers(state: State, key: ReplicaKey) -> bool:
-    """Whether it is one of several replicas that must stop for a new shared volume, and no node
-    suits their successors and has room for them together, even after all have stopped. Sharers that
-    have served and now wait for a node count too."""
-    keys = (key, *colocation.sharing(state, key))
-    due = {
-        one: service.spec.task
-        for one in keys
-        if (service := state.services[one.owner]).is_open
-        for task in state.tasks_in(one)
-        if task.wanted
-        if (task.revision != service.revision if task.node else _has_served(state, one))
-    }
-    if key not in due or len(due) < 2 or any(homes.data_home(state, one) for one in keys):
-        return False
-
-    def held(node: NodeName) -> Resources:
-        others = (task for task in state.tasks_at(node) if task.replica not in due)
-        return sum((state.spec_of(task).reservations for task in others), Resources())
-
-    needed = sum((one.reservations for one in due.values()), Resources())
-    suits = Suitability(state.nodes).suits
-    nodes = (node for node in state.nodes.values() if node.schedulable)
-    nodes = (n for n in nodes if all(suits(one.placement, n.name) for one in due.values()))
-    return not any(needed.fits(node.facts.capacity - held(node.name)) for node in nodes)
-
-
-def _has_served(state: State, key: ReplicaKey) -> bool:
-    return any(task.served_since is not None for task in state.tasks_in(key))
 
 
 def nodes_with_its_data(state: State, key: ReplicaKey) -> set[NodeName]:

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from controlplane.reconcilers import decide
-from controlplane.state.commands import AssignTasks, DeleteApp, ReportTasks
+from controlplane.state.commands import AssignTasks, CreateTasks, DeleteApp, ReportTasks, StopTasks
 from controlplane.state.rules import FIRST_RELEASE
 from controlplane.state.tables import State, Task
 from controlplane.state.view import View
@@ -265,3 +265,38 @@ def test_a_successor_that_waits_for_the_node_with_its_own_folder(
     state, task = cluster.state, newest(cluster, "web/1")
     state.replicas[task.replica] = replace(state.replicas[task.replica], local_paths=own)
     assert list(possible_nodes(state, task)) == expected
+
+
+@pytest.mark.parametrize(("cpus", "expected"), [(33, True), (32, False)])
+def test_no_room_beside_a_new_sharer_that_waits_for_it(cpus: int, *, expected: bool) -> None:
+    cluster, waits = Real(), (Dependency(service="db"),)
+    apply(cluster, "shop", service("a", cpus=32), service("db", cpus=cpus))
+    cluster.run(10)
+    sharer = replace(service("a", FILES, cpus=32), depends_on=waits)
+    apply(cluster, "shop", sharer, service("db", FILES, cpus=cpus))
+    assert is_excused(cluster, "db/1") is expected
+    cluster.run(10)
+    assert (oldest(cluster, "db/1").revision == 1) is expected
+
+
+@pytest.mark.parametrize(("most", "expected"), [(1, True), (2, False)])
+def test_the_only_node_of_a_new_sharer_has_the_most_allowed(most: int, *, expected: bool) -> None:
+    def pair(spec: ServiceSpec, most: int = 0) -> ServiceSpec:
+        placement = replace(spec.task.placement, max_replicas_per_node=most)
+        return replace(spec, replicas=2, task=replace(spec.task, placement=placement))
+
+    cluster = Real()
+    apply(cluster, "shop", pair(service("a", where="==n1")), pair(service("db")))
+    cluster.run(10)
+    sharer = pair(service("a", FILES, where="==n1"), most)
+    apply(cluster, "shop", sharer, pair(service("db", FILES)))
+    cluster.apply_all(decide(View(state=cluster.state, heard=cluster.heard), cluster.now))
+    old = oldest(cluster, "a/1").id
+    cluster.do(StopTasks(tasks=(old,), reason="update", successor=2))
+    end = Report(task=old, state=TaskState.STOPPED)
+    cluster.do(ReportTasks(node=NodeName("n1"), reports=(end,)))
+    decided = decide(View(state=cluster.state, heard=cluster.heard), cluster.now)
+    cluster.apply_all(one for one in decided if isinstance(one, CreateTasks))
+    assert is_excused(cluster, "db/1") is expected
+    cluster.run(2)
+    assert (oldest(cluster, "db/1").revision == 1) is expected
