@@ -19,6 +19,7 @@ class FoundCopies:
         self._recovered_at = cache(partial(newer_copies.recovered_at, state))
         self._suitability = Suitability(state.nodes)
         self._free = cache(partial(_nodes, state, self._suitability))
+        self._awaited = cache(partial(_awaited, state))
         self.others: dict[TaskId, list[NodeName]] = {}
         """The copies that are left, for each task that could have one of them as well."""
 
@@ -38,11 +39,23 @@ class FoundCopies:
         free, own = self._free(key.owner), found_volumes.node_of(state, key)
         placements = [one.spec.task.placement for one in others]
         for node in [own, *free] if own and own in free else free:
+            if node != own and node in self._awaited(key.owner):
+                continue
             if all(self._suitability.suits(one, node) for one in placements):
                 free.remove(node)
                 self.others[task.id] = [] if node == own else free
                 return node
         return None
+
+
+def _awaited(state: State, key: ServiceKey) -> set[NodeName | None]:
+    """The nodes with the marks of replicas that wait for their first node. A sibling whose own node
+    has not reported yet must leave these copies to them."""
+    new = (
+        one.key for one in state.replicas_in(key) if not (one.home or last_placed(state, one.key))
+    )
+    waiting = (one for one in new if any(task.wanted for task in state.tasks_in(one)))
+    return {found_volumes.node_of(state, one) for one in waiting}
 
 
 def _nodes(state: State, suitability: Suitability, key: ServiceKey) -> list[NodeName]:

@@ -168,3 +168,22 @@ def test_it_does_not_wait_if_its_sidecar_has_data():
     report_copies(cluster, "n4", "n5")
     cluster.scale((replace(SCALED, autoscale=replace(SCALED.autoscale, least=2)), side), 2)
     assert (cluster.places(2), cluster.where("side/2")) == (["n1", "n2"], ["n2"])
+
+
+@pytest.mark.parametrize("others", [(), (sidecar("side:1"),)])
+@pytest.mark.parametrize("places", [["n1", "n2", "n5"], ["n1", "n2", "n5", "n3"]])
+def test_one_whose_node_is_late_leaves_a_marked_copy_to_its_owner(others, places):
+    cluster = restored(*others)
+    report_marked_copy(cluster, "n5", 3)
+    assert grow(cluster, len(places)) == places
+
+
+@pytest.mark.parametrize("others", [(), (sidecar("side:1"),)])
+def test_only_the_owner_waits_for_a_marked_copy(others):
+    cluster = restored(*others)
+    report_marked_copy(cluster, "n5", 3)
+    cluster.set_availability("n5", Availability.CORDONED)
+    assert grow(cluster, 3) == ["n1", "n2", "-"]
+    cluster.set_availability("n5", Availability.ACTIVE)
+    cluster.run(10, 2_000)
+    assert cluster.places() == ["n1", "n2", "n5"]
