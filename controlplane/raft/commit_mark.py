@@ -2,7 +2,8 @@
 
 Raft does not need that. But if a majority returns to a snapshot of its disks, its leader lacks
 committed entries, and a restarted server would let it replace the only copy of them. The mark is
-only used to notice that: one that is old, missing or damaged protects less, and does no harm.
+only used to notice that, and that all log files are gone: one that is old, missing or damaged
+protects less, and does no harm.
 """
 
 import zlib

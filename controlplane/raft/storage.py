@@ -95,6 +95,19 @@ class Storage:
             anchor, kept = (entries[0].index, entries[0].term), entries[1:]
         return Recovered(log.hard, snapshot, anchor, kept, identity, replaced, log.cut, log.had_gap)
 
+    def check_log_exists(self, identity: str) -> None:
+        """After `load`, raise StorageDamaged if the folder has had a log and has none now. Its
+        server would still count as the one that has stored those entries and cast those votes."""
+        if not self._segments.names() and (entry := self.commit_mark(identity).entry):
+            raise StorageDamaged(
+                f"the log files are missing or empty, but they have had {entry:,} entries",
+                remedy=(
+                    "the files `log-…` are the data of the cluster: put them back if you can. If "
+                    "a snapshot in this folder is the newest data that is left of the cluster, "
+                    f"`orb-server recover` continues with it. Otherwise {REMEDY}"
+                ),
+            )
+
     def is_shortened(self) -> bool:
         """Whether the newest log file is shorter than it was created; `load` may shorten it."""
         names = self._segments.names()
