@@ -119,9 +119,11 @@ def _recover(config: ServerConfig) -> int:
     """Make this server the only member of its cluster; returns the exit code."""
     place = config.members[ServerName(config.name)]
     member = MemberRecord(str(place.peer), votes=True, client=str(place.client))
+    listed = [(name, str(one.peer)) for name, one in config.members.items()]
     try:
         runs = partial(runs_at, Credentials.in_directory(config.certs))
-        index = recover(config.data, config.name, member, lambda: secrets.token_bytes(8), runs)
+        salt = partial(secrets.token_bytes, 8)
+        index = recover(config.data, config.name, member, salt, runs, listed)
     except (OrbError, OSError) as error:
         sys.stderr.write(f"orb-server: {error}\n")
         return EXIT_DAMAGED if isinstance(error, StorageDamaged) else EXIT_FAILED

@@ -127,21 +127,24 @@ def recover(
     member: MemberRecord,
     salt: Callable[[], bytes],
     runs: Callable[[str, str], bool],
+    listed: Sequence[tuple[str, str]] = (),
 ) -> int:
     """Make server *name* the only member of its cluster; returns the index of its newest entry.
 
     The server must be stopped, and starts as usual afterwards. Entries that only other servers had
     are lost. *member* has its addresses in case its log lacks them; *runs* tells whether the server
-    of a name runs at an address. Raises NotFound if *directory* is empty, StorageDamaged, OSError,
-    or Conflict while this or another server of the cluster runs. A log that lacks its end is
-    recovered before StorageDamaged is raised, each time until the server has continued with it.
-    Any other refusal changes nothing.
+    of a name runs at an address. *listed* has the names and addresses in its configuration: an old
+    copy lacks servers that were added or have moved since.
+
+    Raises NotFound if *directory* is empty, StorageDamaged, OSError, or Conflict while this or
+    another server of the cluster runs. A log that lacks its end is recovered before StorageDamaged
+    is raised, each time until the server has continued with it. Any other refusal changes nothing.
     """
     if not reachable(directory).is_dir():
         raise NotFound(f"there is no folder {directory}", remedy="check the option `data`")
     disk = FolderDisk(directory)
     try:
-        return go_on_alone(disk, name, member, salt, runs)
+        return go_on_alone(disk, name, member, salt, runs, listed)
     finally:
         disk.close()
 
@@ -152,6 +155,7 @@ def go_on_alone(
     member: MemberRecord,
     salt: Callable[[], bytes],
     runs: Callable[[str, str], bool] = lambda _name, _address: False,
+    listed: Sequence[tuple[str, str]] = (),
 ) -> int:
     """Like `recover`, on an open disk."""
     postponed = PostponedDisk(disk)  # loading repairs the files
@@ -169,9 +173,10 @@ def go_on_alone(
     had_gap = found.had_gap or (noted_gap and not lacks_end)
     broke_at = noted or (last if lacks_end else 0)
     members = _configuration(found)
-    for other, known in members.items():
-        if other != name and runs(other, known.address):
-            raise _still_runs(other, known.address, name)
+    agreed = [(other, known.address) for other, known in members.items()]
+    for other, address in dict.fromkeys([*agreed, *listed]):
+        if other != name and runs(other, address):
+            raise _still_runs(other, address, name)
     if broke_at and not noted:  # before the repair, which removes the evidence
         _note_break(disk, broke_at, had_gap=had_gap)
     postponed.carry_out()
@@ -264,7 +269,7 @@ def runs_at(credentials: Credentials, name: str, address: str) -> bool:
     host, _, port = address.rpartition(":")
     try:
         plain = socket.create_connection((host.strip("[]"), int(port)), ANSWER_S)
-    except OSError:
+    except (OSError, UnicodeError):  # UnicodeError: a name with two dots in a row
         return False
     with plain:
         try:

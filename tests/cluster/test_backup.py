@@ -34,12 +34,13 @@ def copy_running(data: Path, copy: Path) -> None:
     subprocess.run(["cp", "-a", data, copy], check=True)
 
 
-def recovered(cluster: Cluster, name: str) -> str:
-    """Make a server the only one, as an operator does."""
+def recovered(cluster: Cluster, name: str, *others: str) -> str:
+    """Make a server the only one, as an operator does. Its `servers` also has the *others*."""
     code = "from controlplane.main import main; main()"
     options = [
         f"--name={name}",
         f"--servers={name}={cluster.place(name)}",
+        *(f"--servers={other}" for other in others),
         f"--data={cluster.folder / name}",
         f"--certs={cluster.folder / 'certs' / name}",
     ]
@@ -74,3 +75,25 @@ async def test_a_copy_of_a_running_server_brings_the_cluster_back(tmp_path: Path
             (volumes / f"default.{name}.data" / "log").read_text() for name in ("kept", "late")
         ]
         assert starts == ["started\n", "started\nstarted\n"]
+
+
+async def test_a_copy_is_not_recovered_beside_a_server_that_was_added_since(tmp_path: Path) -> None:
+    """That server has newer data. A mistyped name of another one does not matter."""
+    with a_cluster(tmp_path, ("s1",)) as cluster:
+        await patiently(cluster.leader)
+        copy_running(tmp_path / "s1", tmp_path / "copy")
+        cluster.join("s2")
+        s2 = f"s2={cluster.place('s2')}"
+        assert (await cluster.orbctl("server", "add", s2))[0] == 0
+        cluster.kill("s1")
+        shutil.rmtree(tmp_path / "s1")
+        (tmp_path / "copy").rename(tmp_path / "s1")
+
+        with pytest.raises(subprocess.CalledProcessError) as refusal:
+            recovered(cluster, "s1", "s3=s3..invalid", s2)
+
+        peer = f"{cluster.address}:{cluster.ports['s2'][1]}"
+        assert (refusal.value.returncode, refusal.value.stderr.splitlines()[0]) == (
+            1,
+            f"orb-server: server s2 still runs at {peer}: nothing was changed",
+        )
