@@ -44,7 +44,7 @@ def test_it_continues_with_its_snapshot_after_a_recovery() -> None:
     host = without_log(has_snapshot=True)
     rows = list(host.machine.rows)
 
-    with pytest.raises(StorageDamaged, match="now the only server .* breaks off"):
+    with pytest.raises(StorageDamaged, match="breaks off after entry"):
         go_on_alone(host.disk, "s1", MemberRecord("s1:1", votes=True), lambda: b"saltsalt")
     start_apart(host)
     host.world.run(10.0)
