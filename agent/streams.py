@@ -70,6 +70,7 @@ class Streams:
         finally:
             for stream in self._open:
                 self._stop(stream)
+            del self._link  # a cancelled TaskGroup keeps this object until the garbage is collected
 
     def hear(self, wanted: pb.ServerMessage) -> None:
         """Start or stop a stream, according to a message of the types in STREAMS."""

@@ -58,7 +58,7 @@ async def run_until_received(
             await asyncio.wait({listening}, timeout=linger_seconds)
     finally:
         await _cancel((doing, listening))
-    _raise_first((doing, listening))
+    _raise_first([doing, listening])
 
 
 async def run_to_its_end(
@@ -101,10 +101,13 @@ async def _cancel(works: Iterable["asyncio.Future[Any]"]) -> None:
     await asyncio.gather(*works, return_exceptions=True)
 
 
-def _raise_first(works: Iterable["asyncio.Future[Any]"]) -> None:
-    for work in works:
-        if not work.cancelled():
-            work.result()
+def _raise_first(works: list["asyncio.Task[object]"]) -> None:
+    """Empties *works*. Otherwise the error would refer to its own task through its traceback, and
+    all that its frames hold, such as a connection, would stay until the garbage is collected."""
+    failed = [work for work in works if not work.cancelled() and work.exception() is not None][:1]
+    works.clear()
+    if failed:
+        failed.pop().result()
 
 
 def first_error(errors: BaseExceptionGroup[BaseException]) -> BaseException:
