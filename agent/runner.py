@@ -45,14 +45,14 @@ class Runner:
         missing: tuple[str, ...] = (),
     ) -> None:
         self.task, self.replica, self.spec = assignment.task, assignment.replica, assignment.spec
+        self.beside = assignment.beside
         self._tools = tools
         self._wanted: Desired | None = assignment.desired
         last = last or Report(task=assignment.task, state=TaskState.ASSIGNED)
         kept = Kept(assignment, last, missing)
         self._record = TaskRecord(kept, tools.store, tools.reporter, tools.clock)
         self._prober = Prober(tools.runtime, tools.clock, self.task, ready=self._report.ready)
-        stopping = self._report.state is TaskState.STOPPING
-        self._condemned = self._report.message if stopping else ""
+        self._condemned = last.message if last.state is TaskState.STOPPING else ""
         self._container: Running | None = None
         self._has_ended_unobserved = self._report.state is TaskState.RUNNING
         """The task ran when the last agent saw it, even if no container is left now."""
@@ -134,8 +134,7 @@ class Runner:
 
     @property
     def _is_condemned(self) -> bool:
-        """Whether the task must not keep running: its health is given up, or its end was already
-        reported."""
+        """Whether the task must not keep running: its health is given up, or its end reported."""
         return bool(self._condemned) or self._report.state in TERMINAL
 
     async def _do(self, step: Step) -> None:
@@ -235,8 +234,7 @@ class Runner:
         self._record.note_made(await self._tools.lacks.existing(self._record.missing))
 
     async def _end_unwanted_start(self) -> None:
-        """End a start that is no longer wanted: a command after the start may hang, and ends with
-        its container."""
+        """End a start that is no longer wanted: a hanging `post_start` ends with its container."""
         while True:
             await self._changed.wait()
             if self._wanted is not Desired.RUN:
@@ -324,6 +322,7 @@ class Runner:
         if self._report.state is not TaskState.STOPPING:  # a retry keeps saying why it waits
             stopping = replace(self._report, state=TaskState.STOPPING, ready=False)
             self._record.publish(replace(stopping, message=self._condemned))
+        await self._tools.sidecars.stop_before(self.task)
         await self._end_container()
         self._is_half_started = False
         await self._list_anew()
@@ -357,7 +356,8 @@ class Runner:
     async def _conclude(self) -> None:
         await self._end_if_hidden()
         seen = self._container  # the container may be removed meanwhile
-        end = ending(self._wanted, seen, self._condemned)
+        cause = self._tools.sidecars.why_ended(self.task, seen)
+        end = ending(self._wanted, seen, self._condemned or cause)
         message = await explained(
             self._tools.runtime, self._assignment, seen, end, outlasted=self._outlasted
         )
@@ -367,7 +367,7 @@ class Runner:
         unseen = self._wanted is not Desired.RUN or seen is None or self._has_ended_unobserved
         if seen is not None and seen.stopped is not None and self._wanted is Desired.RUN:
             unseen = seen.stopped
-        unseen = unseen and not self._condemned
+        unseen = (unseen or bool(cause)) and not self._condemned
         self._record.publish(
             replace(report, state=end[0], ready=False, message=message, unseen=unseen)
         )

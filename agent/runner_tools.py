@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from agent.files import Files
 from agent.hidden_containers import HiddenContainers
 from agent.images import Images
+from agent.pid_sidecars import PidSidecars
 from agent.reporter import Reporter
 from agent.runtime.base import Runtime
 from agent.store import Store
@@ -26,6 +27,7 @@ class Tools:
     images: Images
     lacks: Lacks
     hidden: HiddenContainers
+    sidecars: PidSidecars
     request_listing: Callable[[], None]
     """Requests a listing of the containers soon; the result is passed to `Runner.observe`."""
     are_volumes_free: Callable[[Assignment], Awaitable[bool]]

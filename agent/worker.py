@@ -11,6 +11,7 @@ from agent.files import Files
 from agent.hidden_containers import HiddenContainers
 from agent.images import Images
 from agent.main_processes import MainProcesses
+from agent.pid_sidecars import PidSidecars
 from agent.reporter import Reporter
 from agent.runner import RETRY_FIRST_MS, RETRY_MAX_MS, Runner
 from agent.runner_tools import Tools
@@ -52,6 +53,7 @@ class Worker:
         self._clock = clock
         self._store = store
         self._wake = asyncio.Event()
+        self._runners: dict[TaskId, Runner] = {}
         self._tools = Tools(
             runtime=runtime,
             clock=clock,
@@ -61,11 +63,11 @@ class Worker:
             images=images,
             lacks=Lacks(),
             hidden=HiddenContainers(clock),
+            sidecars=PidSidecars(runtime, self._runners.values),
             request_listing=self._wake.set,
             are_volumes_free=self._are_volumes_free,
             missing_joined_service=self._missing_joined_service,
         )
-        self._runners: dict[TaskId, Runner] = {}
         self._unassigned: dict[TaskId, Running] = {}
         self._spared: set[TaskId] = set()
         """Ended containers without a record, until the servers have said which of them stay."""
