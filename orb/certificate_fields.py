@@ -49,6 +49,31 @@ def named_creation(certificate: "x509.Certificate") -> int | None:
     return None
 
 
+def host_names(certificate: "x509.Certificate") -> tuple[str, ...]:
+    """Its alternative names, or else its common names. Raises ValueError."""
+    from cryptography import x509
+    from cryptography.x509.oid import NameOID
+
+    try:
+        found = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    except (x509.DuplicateExtension, x509.UnsupportedGeneralNameType) as error:
+        raise ValueError(error) from None
+    except x509.ExtensionNotFound:
+        named = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
+        return tuple(str(each.value) for each in named)
+    addresses = map(str, found.get_values_for_type(x509.IPAddress))
+    return (*found.get_values_for_type(x509.DNSName), *addresses)
+
+
+def is_self_issued(certificate: "x509.Certificate") -> bool:
+    """Whether its subject is its issuer. The library cannot read names in Latin-1, which OpenSSL
+    accepts; such a subject differs from every issuer that it can read."""
+    try:
+        return certificate.issuer == certificate.subject
+    except ValueError:
+        return False
+
+
 def rare_key(key: object) -> str:
     """The kind of a public key with which the handshakes of common clients fail; else empty."""
     from cryptography.hazmat.primitives.asymmetric import ec, ed448
@@ -73,8 +98,8 @@ def is_for_servers(certificate: "x509.Certificate") -> bool:
 
 
 def has_fitting_numbers(key: object) -> bool:
-    """False for a private RSA key that is damaged or has more than two primes. The check of the
-    library also tests the primes, which stops all threads for half a second with 4096 bits."""
+    """False for a private RSA key that is damaged. The check of the library also tests the
+    primes, which stops all threads for half a second with 4096 bits."""
     from cryptography.hazmat.primitives.asymmetric import rsa
 
     if not isinstance(key, rsa.RSAPrivateKey):

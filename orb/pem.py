@@ -13,7 +13,7 @@ import re
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from orb.certificate_fields import has_fitting_numbers, is_for_servers, key_usage, rare_key
+from orb import certificate_fields as fields
 from orb.certificates import AUTHORITY_DAYS, DAY_MS, OWN_DAYS, Span
 from orb.errors import InvalidInput
 from orb.ids import Millis
@@ -89,7 +89,8 @@ def read(pem: bytes) -> Chain:
         raise InvalidInput(
             "it has a `-----BEGIN` that is not at the start of a line", remedy=remedy
         )
-    return replace(_chain(first), rare_key=rare_key(key), is_for_servers=is_for_servers(first))
+    found = replace(_chain(first), rare_key=fields.rare_key(key))
+    return replace(found, is_for_servers=fields.is_for_servers(first))
 
 
 def read_certificate(pem: bytes) -> Chain:
@@ -104,11 +105,9 @@ def trust(pem: bytes) -> Trust:
         found = _chain(first)
     except InvalidInput:
         return NO_TRUST
-    is_known = first.issuer != first.subject and not any(
-        name in found.issuer for name in _UNKNOWN_ISSUERS
-    )
+    is_unknown = fields.is_self_issued(first) or any(x in found.issuer for x in _UNKNOWN_ISSUERS)
     names = tuple(name.lower() for name in found.names)
-    return Trust(names, found.span.not_after) if is_known else NO_TRUST
+    return NO_TRUST if is_unknown else Trust(names, found.span.not_after)
 
 
 def is_elliptic(pem: bytes) -> bool:
@@ -126,7 +125,7 @@ def has_explicit_curve(pem: bytes) -> bool:
     """Whether the first certificate spells out its curve, which RFC 5480 forbids, and is not
     self-signed: OpenSSL accepts only those. Raises InvalidInput."""
     first = _certificates(pem)[0]
-    return first.issuer != first.subject and _EXPLICIT_CURVE in first.tbs_certificate_bytes
+    return not fields.is_self_issued(first) and _EXPLICIT_CURVE in first.tbs_certificate_bytes
 
 
 def certificates_of(pem: bytes) -> bytes:
@@ -189,7 +188,7 @@ def new_authority(now: Millis, renews: bytes = b"") -> tuple[bytes, Span]:
     certificate = (
         _builder(name, name, key.public_key(), span, since)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
-        .add_extension(key_usage(sign_certificates=True), critical=True)
+        .add_extension(fields.key_usage(sign_certificates=True), critical=True)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
         .sign(key, hashes.SHA256())
     )
@@ -215,7 +214,7 @@ def issue(authority: bytes, host: str, now: Millis, since: int = 0) -> tuple[byt
     certificate = (
         _builder(_name(host), signer.subject, key.public_key(), span, since or now)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
-        .add_extension(key_usage(sign_certificates=False), critical=True)
+        .add_extension(fields.key_usage(sign_certificates=False), critical=True)
         .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False)
         # RFC 5280, 4.2.1.6: it is critical if the subject is empty.
         .add_extension(_alternative(host), critical=not _name(host))
@@ -267,7 +266,7 @@ def _certificates(pem: bytes) -> "list[x509.Certificate]":
 
     try:
         return x509.load_pem_x509_certificates(pem)
-    except ValueError:
+    except (ValueError, x509.InvalidVersion):
         raise InvalidInput("it contains no valid certificate", remedy=REMEDY) from None
 
 
@@ -281,7 +280,7 @@ def _key(pem: bytes) -> "PrivateKeyTypes":
     try:
         # Only the public part of an RSA key is used here.
         key = load_pem_private_key(found.group(0), None, unsafe_skip_rsa_key_validation=True)
-        return key if has_fitting_numbers(key) else load_pem_private_key(found.group(0), None)
+        return key if fields.has_fitting_numbers(key) else load_pem_private_key(found[0], None)
     except TypeError:
         why = "its private key is encrypted with a password"
         raise InvalidInput(why, remedy="Decrypt it: `openssl pkey -in key.pem`.") from None
@@ -309,23 +308,12 @@ def _chain(certificate: "x509.Certificate") -> Chain:
         not_before=_millis(certificate.not_valid_before_utc),
         not_after=_millis(certificate.not_valid_after_utc),
     )
-    issuer = certificate.issuer.rfc4514_string()
-    return Chain(span=span, names=_names(certificate), issuer=issuer)
-
-
-def _names(certificate: "x509.Certificate") -> tuple[str, ...]:
-    from cryptography import x509
-    from cryptography.x509.oid import NameOID
-
     try:
-        found = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    except (ValueError, x509.DuplicateExtension):
-        raise InvalidInput("it contains no valid certificate", remedy=REMEDY) from None
-    except x509.ExtensionNotFound:
-        named = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
-        return tuple(str(each.value) for each in named)
-    addresses = map(str, found.get_values_for_type(x509.IPAddress))
-    return (*found.get_values_for_type(x509.DNSName), *addresses)
+        names, issuer = fields.host_names(certificate), certificate.issuer.rfc4514_string()
+    except ValueError:
+        why = "the names or extensions of its certificate cannot be read; text must be in UTF-8"
+        raise InvalidInput(why, remedy="Get a new certificate.") from None
+    return Chain(span=span, names=names, issuer=issuer)
 
 
 def _alternative(host: str) -> "x509.SubjectAlternativeName":

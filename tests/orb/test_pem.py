@@ -224,3 +224,30 @@ def test_a_thumbprint_is_that_of_the_public_key_alone() -> None:
     assert pem.thumbprint(key) == pem.thumbprint(key)
     assert len(base64.urlsafe_b64decode(pem.thumbprint(key) + "=")) == 32
     assert list(pem.public_jwk(key)) == ["crv", "kty", "x", "y"]
+
+
+def in_latin_1(made: bytes, text: str) -> bytes:
+    """The chain with a name as a T61String with an umlaut, as older programs write it."""
+    der = ssl.PEM_cert_to_DER_cert(pem.certificates_of(made).decode())
+    old = bytes([0x0C, len(text)]) + text.encode()
+    new = bytes([0x14, len(text)]) + f"ü{text[1:]}".encode("latin-1")
+    changed = ssl.DER_cert_to_PEM_cert(der.replace(old, new)).encode()
+    return made.replace(pem.certificates_of(made), changed)
+
+
+def test_a_subject_in_latin_1_changes_nothing() -> None:
+    made, span = pem.issue(pem.issue(AUTHORITY, "ca.example.org", NOW)[0], HOST, NOW)
+    old = in_latin_1(made, HOST)
+    assert old != made
+    assert (pem.read(old), pem.has_explicit_curve(old)) == (pem.read(made), False)
+    assert pem.trust(old) == pem.Trust((HOST,), span.not_after)
+
+
+def test_an_issuer_that_cannot_be_read_is_refused_and_not_trusted() -> None:
+    old = in_latin_1(pem.issue(AUTHORITY, HOST, NOW)[0], pem.AUTHORITY_NAME)
+    with pytest.raises(InvalidInput) as caught:
+        pem.read(old)
+    assert caught.value.message == (
+        "the names or extensions of its certificate cannot be read; text must be in UTF-8"
+    )
+    assert pem.trust(old) == pem.NO_TRUST
