@@ -64,7 +64,8 @@ def check_other_sites(state: State, app: AppKey, spec: AppSpec, contents: Conten
         mine = _with_tls(host, {ServiceKey(*app, one.name): one.ingress for one in spec.services})
         rules = sorted(others + mine, key=lambda each: (len(each[1].path.rstrip("/")), each[0]))
         owner, site = rules[0]
-        user, shown = next(each for each in rules if each[1].tls != TLS_AUTO)
+        named = (each for each in rules if each[1].tls != TLS_AUTO)
+        user, shown = min(named, key=lambda each: (len(each[1].path), each[0]))  # as in routes
         is_shown = user.owner == app and shown.tls == secret
         if is_shown and owner.owner != app and _has_public_certificate(state, site):
             name = claims.words(owner, app)

@@ -155,3 +155,10 @@ async def test_behind_a_cdn_the_site_chooses_such_a_secret_and_a_path_can_then_r
     ]
     told = [(await warnings(server, *step))[1] for step in steps]
     assert told == [[WARNING], [WARNING], [], [WARNING]]
+
+
+async def test_a_secret_that_nodes_do_not_show_is_not_refused():
+    """A slash at the end counts when the site takes the secret of the shortest path."""
+    server = await a_site()
+    await warnings(server, "alpha", replace(BETA, path="/alpha"), PUBLIC)
+    assert await warnings(server, "beta", replace(BETA, path="/beta/")) == [[WARNING]] * 2
