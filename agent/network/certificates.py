@@ -87,11 +87,12 @@ class DiskCertificates:
 
     def sweep(self, shown: frozenset[str]) -> None:
         """Remove certificates that are neither used nor wanted."""
-        for digest in sorted(self._here - shown - self._wanted):
+        unused = self._here - shown - self._wanted
+        for digest in sorted(unused):
             self._path(digest).unlink(missing_ok=True)
             self._trust.pop(digest, None)
-            self._here -= {digest}
-            self.not_elliptic -= {digest}
+        self._here -= unused
+        self.not_elliptic -= unused
 
     async def run(self) -> None:
         """Fetch wanted certificates until cancelled."""

@@ -27,7 +27,8 @@ from orb.traffic import TLS_AUTO, TLS_OFF
 from orb.v1 import control_pb2 as pb
 
 CHAINS_MAX: Final = 1_024
-"""Certificates in secrets whose parsed content is cached."""
+"""Certificates in secrets whose parsed content is cached, beyond the number of stored contents:
+with less room than certificates, each `status` would parse all of them again."""
 DAY_MS: Final = 86_400_000
 RETRY_TAKES_MS_MAX: Final = 3_600_000
 """How long a failure is shown after the time of its retry if the certificate is not due: a new
@@ -291,7 +292,7 @@ def _in_secret(state: State, name: str, key: ServiceKey) -> tuple[str, pem.Chain
     spec = app_spec_of(state, key)
     secrets = () if spec is None else spec.secrets
     digest = next((secret.digest for secret in secrets if secret.name == name), "")
-    return digest, _chain(digest, state.blobs.get(digest, b""))
+    return digest, _chain(state, digest)
 
 
 def _of_secret(look: Look, host: str, name: str, key: ServiceKey) -> CertificateView:
@@ -327,13 +328,13 @@ def _why_rejected(chain: pem.Chain, now: Millis) -> str:
     return "" if chain.is_for_servers else "its extended key usage lacks `serverAuth`"
 
 
-def _chain(digest: str, content: bytes) -> pem.Chain | str:
+def _chain(state: State, digest: str) -> pem.Chain | str:
     """The parsed certificate or the error; cached by digest."""
     if digest not in _READ:
-        if len(_READ) >= CHAINS_MAX:
+        while len(_READ) >= CHAINS_MAX + len(state.blobs):
             del _READ[next(iter(_READ))]
         try:
-            _READ[digest] = pem.read(content)
+            _READ[digest] = pem.read(state.blobs.get(digest, b""))
         except InvalidInput as error:
             _READ[digest] = error.message
     return _READ[digest]

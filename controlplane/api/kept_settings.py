@@ -1,6 +1,6 @@
 """Completes a request with settings that the app has and the request leaves out."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from dataclasses import fields, is_dataclass, replace
 from typing import Any
 
@@ -44,24 +44,43 @@ def _with_named_policy(new: ServiceSpec, old: ServiceSpec | None) -> ServiceSpec
 def _with_newer(new: Any, old: Any) -> Any:
     """*new* with the fields of *old* that the first release did not know."""
     if isinstance(new, tuple) and isinstance(old, tuple):
-        return tuple(_with_newer(one, _former(one, place, old)) for place, one in enumerate(new))
+        return tuple(map(_with_newer, new, _former(new, old)))
     if not is_dataclass(new) or new.__class__ is not old.__class__:
         return new
     changed: dict[str, Any] = {}
     for each in fields(new):
         was, now = getattr(old, each.name), getattr(new, each.name)
-        is_known = f"{new.__class__.__name__}.{each.name}" in FIRST
-        changed[each.name] = _with_newer(now, was) if is_known else was
+        changed[each.name] = _with_newer(now, was) if _is_known(new, each.name) else was
     return replace(new, **changed)  # type: ignore[type-var]  # it is no class
 
 
-def _former(new: Any, place: int, old: tuple[Any, ...]) -> Any:
-    """The former version of a list member: the one with its name, else one that differs only in
-    newer fields, else the one at the same place."""
-    if name := getattr(new, "name", ""):
-        return next((one for one in old if getattr(one, "name", "") == name), None)
-    same = (one for one in old if _with_newer(new, one) == one)
-    return next(same, old[place] if place < len(old) else None)
+def _former(new: tuple[Any, ...], old: tuple[Any, ...]) -> Iterator[Any]:
+    """The former version of each list member: the one with its name, else one that differs only in
+    newer fields, else the one at the same place. A list may have a thousand hosts or ports, so only
+    members with the same plain values are compared."""
+    named = {getattr(one, "name", ""): one for one in reversed(old)}
+    similar: dict[object, list[Any]] = {}
+    for one in old:
+        similar.setdefault(_plain_values(one), []).append(one)
+    for place, member in enumerate(new):
+        if name := getattr(member, "name", ""):
+            yield named.get(name)
+        else:
+            others = similar.get(_plain_values(member), ())
+            same = (one for one in others if _with_newer(member, one) == one)
+            yield next(same, old[place] if place < len(old) else None)
+
+
+def _plain_values(member: Any) -> tuple[object, ...]:
+    """The texts and numbers of a list member that the first release knew."""
+    values = [member]
+    if is_dataclass(member):
+        values = [getattr(member, x.name) for x in fields(member) if _is_known(member, x.name)]
+    return tuple(one for one in values if isinstance(one, str | int | float))
+
+
+def _is_known(record: Any, field: str) -> bool:
+    return f"{record.__class__.__name__}.{field}" in FIRST
 
 
 def with_kept_defaults(state: State, command: ApplyApp) -> ApplyApp:
