@@ -23,7 +23,7 @@ from orb.cluster import CertificateView
 from orb.errors import InvalidInput, NotFound
 from orb.ids import Millis, ServiceKey
 from orb.tls_renewal import day, ends_soon
-from orb.traffic import TLS_AUTO, TLS_OFF
+from orb.traffic import TLS_AUTO, TLS_OFF, Ingress
 from orb.v1 import control_pb2 as pb
 
 CHAINS_MAX: Final = 1_024
@@ -58,8 +58,8 @@ def _sources(state: State, host: str, wanted: Filter) -> list[tuple[str, Service
     """The sources of a host's certificates, each with a requested service that uses it."""
     found: dict[tuple[str, ...], ServiceKey] = {}
     is_named = shows_secret(state, host)
-    for key in state.hosted.get(host, ()):
-        ways = _ways(state.services[key], host, is_named=is_named)
+    for key, rules in state.hosted.get(host, {}).items():
+        ways = _ways(rules, is_named=is_named)
         for tls in ways if wanted.takes(*key) else ():
             found.setdefault((tls,) if tls == TLS_AUTO else (tls, *key.owner), key)
     return [(about[0], key) for about, key in found.items()]
@@ -201,7 +201,8 @@ def _invalid(now: Millis, view: CertificateView) -> str:
 def of_service(look: Look, service: Service) -> Iterator[str]:
     """The lines about certificates in the description of a service."""
     for host in dict.fromkeys(one.host for one in service.spec.ingress):
-        for tls in _ways(service, host, is_named=shows_secret(look.state, host)):
+        rules = look.state.hosted[host][service.key]
+        for tls in _ways(rules, is_named=shows_secret(look.state, host)):
             view = _view(look, host, tls, service.key)
             if tls == TLS_AUTO and _stays_own(look, host):
                 yield _by_own(look, host)
@@ -223,12 +224,11 @@ def authority(state: State) -> pb.AuthorityReply:
     return pb.AuthorityReply(certificate=pem.certificates_of(state.blobs[state.authority.digest]))
 
 
-def _ways(service: Service, host: str, *, is_named: bool) -> list[str]:
+def _ways(rules: tuple[Ingress, ...], *, is_named: bool) -> list[str]:
     """The sources of a host's certificate: TLS_AUTO, or the name of a secret. If nodes show a
     secret (*is_named*), TLS_AUTO does not count."""
-    rules = (one.tls for one in service.spec.ingress if one.host == host)
     others = {TLS_OFF, TLS_AUTO} if is_named else {TLS_OFF}
-    return [tls for tls in dict.fromkeys(rules) if tls not in others]
+    return [tls for tls in dict.fromkeys(one.tls for one in rules) if tls not in others]
 
 
 def _view(look: Look, host: str, tls: str, key: ServiceKey) -> CertificateView:
@@ -236,8 +236,8 @@ def _view(look: Look, host: str, tls: str, key: ServiceKey) -> CertificateView:
         return _of_secret(look, host, tls, key)
     users = tuple(
         f"{user.app}.{user.service}"
-        for user in look.state.hosted.get(host, ())
-        if TLS_AUTO in _ways(look.state.services[user], host, is_named=False)
+        for user, rules in look.state.hosted.get(host, {}).items()
+        if TLS_AUTO in _ways(rules, is_named=False)
     )
     one = look.state.certificates.get(host, Certificate(host=host))
     return _kept(look, one, key.environment, users)

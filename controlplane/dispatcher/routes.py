@@ -192,7 +192,7 @@ class Routes:
         rules = [() if route is None else route.rules for route in (old, new)]
         if rules[0] != rules[1]:
             for rule in (*rules[0], *rules[1]):
-                self._same_hosts.update(self._state.hosted.get(rule.host, {}))
+                self._same_hosts.update(dict.fromkeys(self._state.hosted.get(rule.host, ())))
                 if rule.host.startswith("*"):
                     self._wildcards.add(rule.host)
 
@@ -201,7 +201,7 @@ class Routes:
         rules = service.spec.ingress if service else ()
         hosts = frozenset(one.host for one in rules if one.tls not in {TLS_AUTO, TLS_OFF})
         for host in sorted(hosts ^ self._with_secret.pop(key, frozenset())):
-            self._same_hosts.update(self._state.hosted.get(host, {}))
+            self._same_hosts.update(dict.fromkeys(self._state.hosted.get(host, ())))
         if hosts:
             self._with_secret[key] = hosts
 
@@ -210,7 +210,7 @@ class Routes:
         changed, self._wildcards = self._wildcards, set()
         for host, users in self._state.hosted.items() if changed else ():
             if wildcard_of(host) in changed:
-                self._same_hosts.update(users)
+                self._same_hosts.update(dict.fromkeys(users))
 
 
 def _left_of(state: State, route: Route) -> Route:

@@ -169,7 +169,7 @@ def without(state: State, apps: Collection[AppKey]) -> State:
         },
         ties={key: ties for key, ties in state.ties.items() if key not in gone},
         hosted={
-            host: {key: None for key in users if key.owner not in gone}
+            host: {key: rules for key, rules in users.items() if key.owner not in gone}
             for host, users in state.hosted.items()
         },
     )

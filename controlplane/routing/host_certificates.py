@@ -31,9 +31,9 @@ def _named_for(state: State, host: str) -> str:
     one with the shortest path, then the first by name. Empty if there is none."""
     named = [
         (len(one.path), key, one)
-        for key in state.hosted.get(host, ())
-        for one in state.services[key].spec.ingress
-        if one.host == host and one.tls not in {TLS_AUTO, TLS_OFF}
+        for key, rules in state.hosted.get(host, {}).items()
+        for one in rules
+        if one.tls not in {TLS_AUTO, TLS_OFF}
     ]
     if not named:
         return ""
@@ -47,8 +47,8 @@ def _of_wildcard(state: State, host: str) -> str:
     own, wildcard = state.certificates.get(host), wildcard_of(host)
     if own is None or not own.digest or is_trusted(own.source) or wildcard not in state.hosted:
         return ""
-    rules = (one for key in state.hosted.get(host, ()) for one in state.services[key].spec.ingress)
-    if any(one.host == host and not one.path.strip("/") for one in rules):
+    rules = (one for mine in state.hosted.get(host, {}).values() for one in mine)
+    if any(not one.path.strip("/") for one in rules):
         return ""
     return _named_for(state, wildcard)
 

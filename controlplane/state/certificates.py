@@ -90,20 +90,14 @@ def settle(state: State, stamp: Stamp, command: CertificateCommand) -> Answer:
 # --- what follows from the state ---------------------------------------------------------------
 def is_wanted(state: State, host: str) -> bool:
     """Whether any rule needs a managed certificate for the host."""
-    for key in state.hosted.get(host, ()):
-        for one in state.services[key].spec.ingress:
-            if one.tls == TLS_AUTO and one.host == host:
-                return True
-    return False
+    users = state.hosted.get(host, {}).values()
+    return any(one.tls == TLS_AUTO for rules in users for one in rules)
 
 
 def is_named(state: State, host: str) -> bool:
     """Whether a rule uses a secret as the host's certificate; it then applies to all its rules."""
-    return any(
-        one.host == host and one.tls not in {TLS_AUTO, TLS_OFF}
-        for key in state.hosted.get(host, ())
-        for one in state.services[key].spec.ingress
-    )
+    users = state.hosted.get(host, {}).values()
+    return any(one.tls not in {TLS_AUTO, TLS_OFF} for rules in users for one in rules)
 
 
 def may_forget_early(state: State, host: str) -> bool:

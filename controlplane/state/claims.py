@@ -255,8 +255,7 @@ def _remedy(claim: _Claim, other: _Claim, environment: str) -> str:
 
 
 def _holder(state: State, app: AppKey, wanted: Ingress) -> str:
-    for holder in sorted(state.hosted.get(wanted.host, ())):
-        rules = state.services[holder].spec.ingress
+    for holder, rules in sorted(state.hosted.get(wanted.host, {}).items()):
         if holder.owner != app and any(one.where == wanted.where for one in rules):
             return words(holder, app)
     return ""

@@ -22,6 +22,7 @@ Also, a service that is being removed leads no added replicas to its data."""
 
 K = TypeVar("K", bound=Hashable)
 V = TypeVar("V", bound=Hashable)
+R = TypeVar("R")
 
 
 def put_task(state: State, task: Task) -> None:
@@ -282,8 +283,9 @@ def _claim(state: State, service: Service) -> None:
         state.places[service.place] = service.key
     for port in claims.ports_of(service):
         state.published.setdefault(port, {})[service.key] = None
-    for host in claims.hosts_of(service.spec):
-        state.hosted.setdefault(host, {})[service.key] = None
+    for rule in service.spec.ingress:
+        users = state.hosted.setdefault(rule.host, {})
+        users[service.key] = (*users.get(service.key, ()), rule)
 
 
 def _disclaim(state: State, service: Service) -> None:
@@ -332,7 +334,7 @@ def _let_go(state: State, task: Task, node: NodeName | None) -> None:
         state.nodes[node] = replace(here, squeezed=False)
 
 
-def _forget(table: dict[K, dict[V, None]], key: K, item: V) -> None:
+def _forget(table: dict[K, dict[V, R]], key: K, item: V) -> None:
     """Remove *item*, and the row if it becomes empty."""
     row = table[key]
     del row[item]

@@ -23,6 +23,7 @@ from orb.ids import AppKey, Millis, NodeName, ReplicaKey, ServiceKey, TaskId
 from orb.resources import Resources
 from orb.routes import SERVICE_NETWORK
 from orb.spec import TaskSpec
+from orb.traffic import Ingress
 
 __all__ = ["App", "Client", "Environment", "Event", "Node", "Release", "Replica", "Service", "Task"]
 """The rows, which are imported from here with their tables."""
@@ -165,8 +166,8 @@ class State:
     """The service at each place."""
     published: dict[PortKey, dict[ServiceKey, None]] = field(default_factory=dict)
     """The services that publish a node port in any mode; includes 80 and 443 for rules."""
-    hosted: dict[str, dict[ServiceKey, None]] = field(default_factory=dict)
-    """The services for each host name."""
+    hosted: dict[str, dict[ServiceKey, tuple[Ingress, ...]]] = field(default_factory=dict)
+    """The services for each host name, with their rules for it."""
     routed_at: dict[ServiceKey, int] = field(default_factory=dict)
     """The index of the last change of a service's route, newest last; includes some deleted
     services. A restore sets all to its own index."""

@@ -5,15 +5,16 @@ import pstats
 from collections.abc import Callable
 from dataclasses import replace
 
-from controlplane.api.certificates import CHAINS_MAX, problems
+from controlplane.api.certificates import CHAINS_MAX, is_missing, problems
 from controlplane.api.kept_settings import with_newer_keys
+from controlplane.routing.derive import route_of
 from controlplane.state.commands import ApplyApp
 from controlplane.state.tables import State
 from orb import pem
 from orb.contents import SecretSpec, digest_of
 from orb.traffic import Ingress
 from tests.api.looks import a_look
-from tests.api.test_certificates import HOST, PAIR, a_state, do, shop
+from tests.api.test_certificates import HOST, PAIR, WEB, a_state, do, shop
 
 
 def calls_of(work: Callable[[], object]) -> dict[tuple[str, int, str], int]:
@@ -34,6 +35,23 @@ def test_the_hosts_of_an_older_client_are_not_compared_with_each_other():
         return sum(calls_of(lambda: with_newer_keys(state, command)).values())
 
     assert calls(100) < 5 * calls(25)
+
+
+def test_a_host_is_looked_up_without_reading_the_other_hosts_of_its_service():
+    class Counted(Ingress):
+        def __getattribute__(self, name):
+            read.append(name)
+            return super().__getattribute__(name)
+
+    def reads(hosts: int) -> int:
+        state = a_state(shop(*(Counted(host=one.host, port=80) for one in rules(hosts))))
+        read.clear()
+        route_of(state, WEB)
+        assert not any(is_missing(a_look(state), host) for host in state.hosted)
+        return len(read)
+
+    read: list[str] = []
+    assert reads(100) < 5 * reads(25)
 
 
 def test_status_reads_each_certificate_once_however_many_there_are():

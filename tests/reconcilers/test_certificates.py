@@ -13,6 +13,7 @@ from controlplane.reconcilers.certificates import (
 )
 from controlplane.state.certificates import KEPT_MS
 from controlplane.state.commands import Single
+from controlplane.state.indexes import put_service
 from controlplane.state.own_commands import MarkCertificates
 from controlplane.state.tables import Service, State
 from orb.certificates import DAY_MS, Account, Authority, Certificate, Span
@@ -107,9 +108,9 @@ def test_a_host_whose_certificate_a_rule_names_needs_none() -> None:
     (service,) = state.services.values()
     rules = (Ingress(host=HOST, tls="cert"), Ingress(host=HOST, path="/blog"))
     named = replace(service, spec=replace(service.spec, ingress=rules))
-    state.services[service.key] = named
+    put_service(state, named)
     assert needs(state, NOW) == []
-    state.services[service.key] = service
+    put_service(state, service)
     assert needs(state, NOW) == [NeedCertificate(host=HOST, source="")]
 
 
@@ -212,7 +213,7 @@ def test_a_certificate_that_browsers_reject_does_not_outlast_a_secret(
     ]
     (service,) = state.services.values()
     both = (*service.spec.ingress, Ingress(host=HOST, path="/blog"))
-    state.services[service.key] = replace(service, spec=replace(service.spec, ingress=both))
+    put_service(state, replace(service, spec=replace(service.spec, ingress=both)))
     assert marks(state, after(days)) == [forgets] * is_forgotten
     state.certificates[HOST] = Certificate(host=HOST)
     assert marks(state, after(days)) == []

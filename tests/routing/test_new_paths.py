@@ -47,7 +47,7 @@ def test_a_service_of_a_new_app_waits_too() -> None:
     state.releases[app] = {2: state.releases[WEB.owner].pop(2)}
     state.apps[WEB.owner] = replace(state.apps[WEB.owner], release=1)
     state.services_of_app[app] = {"api": state.services_of_app[WEB.owner].pop("api")}
-    state.hosted[HOST.host] = {WEB: None, key: None}
+    state.hosted[HOST.host] = {WEB: (ROOT,), key: (BELOW,)}
     assert paths(state, key) == []
 
 
