@@ -80,8 +80,8 @@ def read(pem: bytes) -> Chain:
     certificates = _certificates(pem)
     key = _key(pem).public_key()
     first = certificates[0]
-    if _public(first.public_key()) != _public(key):
-        others = any(_public(each.public_key()) == _public(key) for each in certificates[1:])
+    if _public_in(first) != _public(key):
+        others = any(_public_in(each) == _public(key) for each in certificates[1:])
         what = " that comes first" if others else ""
         raise InvalidInput(f"its key does not match the certificate{what}", remedy=REMEDY)
     if _JOINED.search(pem):  # as `cat` joins files that end without a line break
@@ -295,6 +295,16 @@ def _own_key(pem: bytes) -> "ec.EllipticCurvePrivateKey":
     if not isinstance(key, ec.EllipticCurvePrivateKey):
         raise InvalidInput("it is not a key that Orb created")
     return key
+
+
+def _public_in(certificate: "x509.Certificate") -> bytes:
+    from cryptography.exceptions import UnsupportedAlgorithm
+
+    try:
+        return _public(certificate.public_key())
+    except (ValueError, UnsupportedAlgorithm):
+        why = "the public key of a certificate is damaged or of an unknown kind"
+        raise InvalidInput(why, remedy=REMEDY) from None
 
 
 def _public(key: object) -> bytes:

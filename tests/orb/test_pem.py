@@ -1,6 +1,7 @@
 """Certificates of host names as PEM: made, signed, read and refused."""
 
 import base64
+import itertools
 import ssl
 import time
 import timeit
@@ -251,3 +252,22 @@ def test_an_issuer_that_cannot_be_read_is_refused_and_not_trusted() -> None:
         "the names or extensions of its certificate cannot be read; text must be in UTF-8"
     )
     assert pem.trust(old) == pem.NO_TRUST
+
+
+@pytest.mark.filterwarnings("ignore")  # the library warns of some odd fields, and reads them
+def test_any_damaged_byte_of_a_certificate_is_read_or_refused() -> None:
+    made = pem.issue(AUTHORITY, HOST, NOW)[0]
+    key = made[made.index(b"-----BEGIN PRIVATE") :]
+    der = x509.load_pem_x509_certificates(made)[0].public_bytes(Encoding.DER)
+    refused = 0
+    for place, mask in itertools.product(range(len(der)), (0x01, 0x80)):
+        damaged = der[:place] + bytes([der[place] ^ mask]) + der[place + 1 :]
+        text = ssl.DER_cert_to_PEM_cert(damaged).encode() + key
+        pem.trust(text)
+        pem.is_elliptic(text)
+        try:
+            pem.read(text)
+            pem.has_explicit_curve(text)
+        except InvalidInput:
+            refused += 1
+    assert refused > len(der) / 2
