@@ -14,6 +14,7 @@ from io import BytesIO
 from pathlib import Path
 from typing import BinaryIO, Final
 
+from controlplane.raft.commit_mark import COMMITTED, decoded_mark
 from controlplane.raft.disk import FolderDisk
 from controlplane.raft.founding import RECOVERED, noted_break
 from controlplane.raft.postponed_disk import PostponedDisk
@@ -47,6 +48,7 @@ def back_up(data: Path, target: Path, listing: Listing = os.listdir) -> int:
     target.parent.mkdir(parents=True, exist_ok=True)
     copy = Path(tempfile.mkdtemp(prefix="incomplete-", dir=target.parent))
     try:
+        mark = _mark_in(data)  # first, so that the copy must have that entry
         with closing(FolderDisk(copy)) as disk, _opened(data, listing) as files:
             for name, file in files.items():
                 disk.create(name)
@@ -54,7 +56,7 @@ def back_up(data: Path, target: Path, listing: Listing = os.listdir) -> int:
                     shutil.copyfileobj(file, written)
                 disk.sync(name)
             disk.sync_names()
-            last = _verified(disk, data)
+            last = _verified(disk, data, mark)
         copy.rename(target)
     except BaseException:
         shutil.rmtree(copy, ignore_errors=True)
@@ -66,6 +68,13 @@ def back_up(data: Path, target: Path, listing: Listing = os.listdir) -> int:
         finally:
             os.close(parent)
     return last
+
+
+def _mark_in(data: Path) -> bytes:
+    try:
+        return (data / COMMITTED).read_bytes()
+    except OSError:
+        return b""
 
 
 @contextmanager
@@ -96,7 +105,7 @@ def settled(file: BinaryIO) -> bytes:
     return file.read(len(first.rstrip(b"\0"))).ljust(len(first), b"\0")
 
 
-def _verified(disk: FolderDisk, data: Path) -> int:
+def _verified(disk: FolderDisk, data: Path, mark: bytes) -> int:
     """The index of the newest entry, if `recover` will accept the copy."""
     storage = Storage(PostponedDisk(disk), RaftSettings().segment_bytes, bytes)
     try:
@@ -107,7 +116,8 @@ def _verified(disk: FolderDisk, data: Path) -> int:
         raise
     if found.last[0] == FIRST_INDEX:
         raise NotFound(f"{data} has no data of a cluster", remedy="back up another server")
-    if found.lacks_end(is_shortened=storage.is_shortened()):
+    is_behind = found.last[0] < decoded_mark(mark, found.identity).entry
+    if is_behind or found.lacks_end(is_shortened=storage.is_shortened()):
         raise StorageDamaged(f"the log in {data} lacks its end", remedy=IF_DAMAGED)
     if broke_at := noted_break(disk, found)[0]:
         raise StorageDamaged(

@@ -70,6 +70,14 @@ class Disk(Protocol):
         ...
 
 
+def is_gone(disk: Disk, name: str, magic: bytes) -> bool:
+    """Whether a file that began with *magic* was removed or emptied."""
+    try:
+        return disk.read(name, 0, len(magic)) != magic
+    except OSError as error:
+        return isinstance(error, FileNotFoundError)
+
+
 class FolderDisk:
     """A folder of the real file system; only one thread at a time may use a file.
 

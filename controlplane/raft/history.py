@@ -6,6 +6,9 @@ from controlplane.raft.commit_mark import MARK_EVERY_S, CommitMark
 from controlplane.raft.core import Core
 from controlplane.raft.log import NotMember
 from controlplane.raft.messages import Append, SnapshotChunk
+from orb.logs import Logger
+
+log = Logger("storage")
 
 
 class History(Core):
@@ -16,6 +19,9 @@ class History(Core):
         self._marked = 0
         """The index of the newest entry that the disk marks as committed."""
         self._mark_after = 0.0
+        self.file_lost_at = 0
+        """What was committed when a file was last found missing; a snapshot must replace that."""
+        self._lacks_file = False
 
     def recall_committed(self) -> None:
         """Read the mark. It may not fit a log that has lost its end, or was copied before it."""
@@ -24,7 +30,7 @@ class History(Core):
             self._marked = mark.entry
 
     def mark_committed(self, now: float) -> None:
-        """Write the mark if more is committed. No answer waits for that."""
+        """Write the mark if more is committed, and check the files. No answer waits for that."""
         journal = self.journal
         index = min(self.commit_index, journal.durable_index)
         if index <= max(self._marked, journal.first_index) or now < self._mark_after:
@@ -34,12 +40,30 @@ class History(Core):
         mark = CommitMark(index, journal.term_at(index) or 0, self.term)
         self._mark_after = math.inf
 
-        def done(result: Exception | None) -> None:
-            self._mark_after = self.around.clock() + MARK_EVERY_S
-            if result is None:
-                self._marked = index
+        def write() -> bool:
+            self.storage.mark_committed(self.identity, mark)
+            return self.storage.has_lost_file()
 
-        self.around.bulk.submit(lambda: self.storage.mark_committed(self.identity, mark), done)
+        def done(result: bool | Exception) -> None:  # noqa: FBT001 - a result
+            self._mark_after = self.around.clock() + MARK_EVERY_S
+            if not isinstance(result, Exception):
+                self._marked = index
+                self._note_files(index, lacks_one=result)
+
+        self.around.bulk.submit(write, done)
+
+    def _note_files(self, index: int, *, lacks_one: bool) -> None:
+        if lacks_one:
+            self.file_lost_at = index
+        if lacks_one and not self._lacks_file:
+            log.error(
+                "a data file was deleted, renamed or emptied: its data will be stored again",
+                remedy=(
+                    "never delete, rotate or compress these files. Do not stop this server "
+                    "before `orb-server backup` succeeds"
+                ),
+            )
+        self._lacks_file = lacks_one
 
     def lacks_committed(self, peer: str, message: Append) -> bool:
         """Whether the leader lacks an entry that this server has committed: one of the two has

@@ -1,6 +1,7 @@
 """Removes deleted secrets from disk soon: a snapshot replaces the log files that contain them.
 
-Entries stay in memory for slow followers, which do not need the files.
+Entries stay in memory for slow followers, which do not need the files. The same steps store the
+data again if another program has deleted a file.
 """
 
 from collections.abc import Callable
@@ -27,7 +28,7 @@ class Purge(Install):
     def compact(self, now: float) -> None:
         """Make snapshots, and purge the log some time after a secret was forgotten."""
         super().compact(now)
-        if self._purging or self.machine.forgotten_at <= self._purged_to:
+        if self._purging or max(self.machine.forgotten_at, self.file_lost_at) <= self._purged_to:
             return
         if self._purge_after is None:
             self._purge_after = now + self.settings.purge_after_s

@@ -12,12 +12,13 @@ import re
 import struct
 import zlib
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Annotated, Final
 
 from msgspec import DecodeError, Meta, Struct, ValidationError, msgpack
 
-from controlplane.raft.disk import Disk, Format
+from controlplane.raft.disk import Disk, Format, is_gone
 from controlplane.raft.log import Cut
 from orb.errors import StorageDamaged
 
@@ -89,6 +90,8 @@ class RecoveredLog:
 class _Segment:
     name: str
     last_index: int = 0
+    is_needed: bool = False
+    """Whether it has a frame, and is not being deleted."""
 
 
 class Segments:
@@ -129,6 +132,7 @@ class Segments:
             self._segments.append(segment)
             for payload in self._frames(name, data, found, last=last, up_to_gap=up_to_gap):
                 self._take(name, payload, segment, found)
+                segment.is_needed = True
         self._hard = found.hard
         return found
 
@@ -136,9 +140,21 @@ class Segments:
         """The names of the log files, the oldest first."""
         return [name for name in self._disk.names() if _NAME.fullmatch(name)]
 
+    def newest(self) -> str:
+        """The name of the file that is being written, or empty. Any thread may ask."""
+        return "".join(segment.name for segment in self._segments[-1:])
+
+    def has_lost_file(self) -> bool:
+        """Whether another program has removed or emptied a file. Any thread may ask."""
+        return any(
+            one.is_needed and is_gone(self._disk, one.name, SEGMENT_MAGIC) and one.is_needed
+            for one in self._segments[:]  # `drop_to` may delete one meanwhile
+        )
+
     def append(self, records: Sequence[Record]) -> None:
         """Write *records* as one frame and sync it; if OSError is raised, nothing has changed."""
-        payload = _encode(records)
+        is_blank = self._offset == _HEADER.size  # a crash came before its term and vote
+        payload = _encode([self._hard, *records] if is_blank else records)
         if self._begun:
             self._cut_begun()
         is_full = self._offset + _FRAME.size + len(payload) > self._size
@@ -165,8 +181,11 @@ class Segments:
     def drop_to(self, index: int) -> None:
         """Delete the segments that hold nothing beyond *index*, oldest first."""
         dropped = False
-        while len(self._segments) > 1 and self._segments[0].last_index <= index:
-            self._disk.remove(self._segments[0].name)
+        kept = 2 if self._offset == _HEADER.size else 1  # a blank one lacks term and vote
+        while len(self._segments) > kept and self._segments[0].last_index <= index:
+            self._segments[0].is_needed = False
+            with suppress(FileNotFoundError):
+                self._disk.remove(self._segments[0].name)
             self._segments.pop(0)
             dropped = True
         if dropped:
@@ -183,6 +202,7 @@ class Segments:
         self._begun = False
         self._offset += len(frame)
         self._sequence = number
+        self._segments[-1].is_needed = True
 
     def _cut_begun(self) -> None:
         """After a partial write to a full disk, remove the partial frame before the next write."""

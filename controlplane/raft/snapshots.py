@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 
 from msgspec import DecodeError, ValidationError, msgpack
 
-from controlplane.raft.disk import Disk, Format
+from controlplane.raft.disk import Disk, Format, is_gone
 from controlplane.raft.segments import REMEDY
 from orb.errors import StorageDamaged
 
@@ -90,6 +90,7 @@ class Snapshots:
         self._form = form
         self.keep: frozenset[str] = frozenset()
         """Older files that are kept because they are being sent to another server."""
+        self._newest = ""
 
     def load(self) -> SnapshotInfo | None:
         """Return the newest snapshot, verified. Raises StorageDamaged if it is not whole."""
@@ -98,12 +99,17 @@ class Snapshots:
                 self._disk.remove(leftover)
         names = self.names()
         newest = self.verify(names[-1]) if names else None
+        self._newest = names[-1] if names else ""
         self.drop_older()  # a killed process may have left them
         return newest
 
     def names(self) -> list[str]:
         """The names of the files of snapshots, the oldest first."""
         return [name for name in self._disk.names() if _NAME.fullmatch(name)]
+
+    def has_lost_file(self) -> bool:
+        """Whether another program has removed or emptied the newest one."""
+        return bool(self._newest) and is_gone(self._disk, self._newest, MAGIC)
 
     def write(
         self,
@@ -170,6 +176,7 @@ class Snapshots:
         except OSError:
             self._discard(name)
             raise
+        self._newest = max(self._newest, info.name)
         self._disk.sync_names()
         self.drop_older()
         return info

@@ -2,9 +2,9 @@
 
 import re
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
-from controlplane.raft.commit_mark import CommitMark, read_mark, write_mark
+from controlplane.raft.commit_mark import CommitMark, marked_log_file, read_mark, write_mark
 from controlplane.raft.disk import Disk
 from controlplane.raft.log import Cut
 from controlplane.raft.segments import (
@@ -47,6 +47,8 @@ class Recovered:
     """The broken end of the log that was cut off."""
     had_gap: bool = False
     """Whether that end began with a gap, and had intact data after it."""
+    lacks_files: bool = False
+    """Whether committed entries were in files that are gone."""
 
     @property
     def last(self) -> tuple[int, int]:
@@ -55,7 +57,8 @@ class Recovered:
 
     def lacks_end(self, *, is_shortened: bool) -> bool:
         """Whether the log has lost more than an unfinished write. The log files have the term."""
-        return self.had_gap or bool(self.cut and is_shortened) or self.hard.term < self.last[1]
+        is_broken = self.had_gap or bool(self.cut and is_shortened)
+        return is_broken or self.lacks_files or self.hard.term < self.last[1]
 
 
 class Storage:
@@ -84,8 +87,6 @@ class Storage:
                 f"the log begins at entry {first}, but the snapshot ends at {index}",
                 remedy=REMEDY,
             )
-        for name in log.leftovers:
-            self._disk.remove(name)
         anchor, kept, replaced = (index, term), entries, None
         if not _holds(log, index, term):
             kept = []
@@ -93,20 +94,45 @@ class Storage:
                 replaced = Reset(index, term)
         elif first <= index:
             anchor, kept = (entries[0].index, entries[0].term), entries[1:]
-        return Recovered(log.hard, snapshot, anchor, kept, identity, replaced, log.cut, log.had_gap)
+        found = Recovered(
+            log.hard, snapshot, anchor, kept, identity, replaced, log.cut, log.had_gap
+        )
+        if self._lacks_files(found):
+            return replace(found, lacks_files=True)
+        for name in log.leftovers:
+            self._disk.remove(name)
+        return found
 
-    def check_log_exists(self, identity: str) -> None:
-        """After `load`, raise StorageDamaged if the folder has had a log and has none now. Its
+    def _lacks_files(self, found: Recovered) -> bool:
+        """A mark beyond the log does not prove that: a copy may have read it after the log."""
+        if self.commit_mark(found.identity).entry <= found.last[0]:
+            return False
+        return not found.entries or self._segments.newest() < marked_log_file(self._disk)
+
+    def check_files(self, found: Recovered) -> None:
+        """After `load`, raise StorageDamaged if the folder has lost its log or other files. Its
         server would still count as the one that has stored those entries and cast those votes."""
-        if not self._segments.names() and (entry := self.commit_mark(identity).entry):
-            raise StorageDamaged(
-                f"the log files are missing or empty, but they have had {entry:,} entries",
-                remedy=(
-                    "the files `log-…` are the data of the cluster: put them back if you can. If "
-                    "a snapshot in this folder is the newest data that is left of the cluster, "
-                    f"`orb-server recover` continues with it. Otherwise {REMEDY}"
-                ),
+        entry = self.commit_mark(found.identity).entry
+        if entry and not self._segments.names():
+            why = f"the log files are missing or empty, but they have had {entry:,} entries"
+        elif found.lacks_files:
+            why = (
+                f"files are missing or empty: the data ends at entry {found.last[0]:,} of {entry:,}"
             )
+        else:
+            return
+        raise StorageDamaged(
+            why,
+            remedy=(
+                "the files `log-…` and `snapshot-…` are the data of the cluster: put them back if "
+                "you can. If this folder has the newest data that is left of the cluster, "
+                f"`orb-server recover` continues with it. Otherwise {REMEDY}"
+            ),
+        )
+
+    def has_lost_file(self) -> bool:
+        """Whether a file was removed or emptied meanwhile; called by the thread for snapshots."""
+        return self._segments.has_lost_file() or self.snapshots.has_lost_file()
 
     def is_shortened(self) -> bool:
         """Whether the newest log file is shorter than it was created; `load` may shorten it."""
@@ -151,7 +177,7 @@ class Storage:
 
     def mark_committed(self, identity: str, mark: CommitMark) -> None:
         """Replace that; called by the thread for snapshots. Raises OSError."""
-        write_mark(self._disk, identity, mark)
+        write_mark(self._disk, identity, mark, self._segments.newest())
 
     def append(self, records: Sequence[Record]) -> None:
         """Make *records* durable, all or none. Raises OSError."""

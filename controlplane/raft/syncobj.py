@@ -141,7 +141,7 @@ class HardenedSyncObj(Server, SyncObj):  # type: ignore[misc] # pysyncobj has no
         me = Node(name)
         SyncObj.__init__(self, me, [], conf, transport=NoTransport(self, me, []))
         found = storage.load()
-        storage.check_log_exists(found.identity)
+        storage.check_files(found)
         self.journal = Journal(found)
         self.term = max(found.hard.term, self.journal.last_term)
         self.voted_for = found.hard.vote if found.hard.term == self.term else None

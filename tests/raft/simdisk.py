@@ -79,6 +79,7 @@ class SimDisk:
 
     def remove(self, name: str) -> None:
         self._operation()
+        self._file(name)
         del self._files[name]
 
     def sync_names(self) -> None:
