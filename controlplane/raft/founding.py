@@ -7,6 +7,7 @@ When most servers of a cluster are lost for good, `recover` lets one continue al
 under a new identity.
 """
 
+import os
 import socket
 import ssl
 from collections.abc import Callable, Sequence
@@ -21,7 +22,7 @@ from controlplane.raft.segments import Entry, HardState, Record
 from controlplane.raft.settings import RaftSettings
 from controlplane.raft.snapshots import Configuration, MemberRecord, decode_config, encode_config
 from controlplane.raft.storage import FIRST_INDEX, IDENTITY, Recovered, Storage
-from orb.errors import Conflict, NotFound, StorageDamaged
+from orb.errors import Conflict, InvalidInput, NotFound, StorageDamaged
 from orb.file_permissions import reachable
 from orb.logs import Logger
 from orb.tls import Credentials, common_name, peer_contexts
@@ -119,6 +120,22 @@ class Founding(Core):
     def is_refused(self, message: PreVote | RequestVote) -> bool:
         """Whether a candidate must not lead because it would start a second cluster."""
         return message.last_index == FIRST_INDEX and not self.may_found()
+
+
+def check_no_copy_inside(directory: Path) -> None:
+    """Raise InvalidInput if a new data folder has the data of a server one level down, as after
+    `cp -a COPY FOLDER`. The only server would found an empty cluster beside it. Raises OSError."""
+    if (directory / IDENTITY).exists():
+        return
+    for log in sorted(directory.glob("*/log-*")):
+        if os.path.exists(log.with_name(IDENTITY)):  # noqa: PTH110 - it may be closed to this user
+            raise InvalidInput(
+                f"{directory} has no data of a server, but {log.parent} has",
+                remedy=(
+                    "to continue with that data, move its files one level up; if it is a copy, "
+                    "then run `orb-server recover`. For a new, empty cluster, move that folder away"
+                ),
+            )
 
 
 def recover(

@@ -23,6 +23,7 @@ from pysyncobj.transport import Transport
 
 from controlplane.raft.core import Kind, RaftState, Surroundings
 from controlplane.raft.disk import FolderDisk
+from controlplane.raft.founding import check_no_copy_inside
 from controlplane.raft.greetings import Greetings
 from controlplane.raft.journal import Journal
 from controlplane.raft.log import FIRST_RELEASE, CanRead, Software, StateMachine
@@ -299,7 +300,7 @@ def open_log(  # noqa: PLR0913 - the whole surroundings of a server, by keyword
     settings = settings or RaftSettings()
     first, loop = _members(name, peers, clients or {}), asyncio.get_running_loop()
     with _writable(name, directory):
-        disk = FolderDisk(directory)
+        disk = _open_folder(directory, founds_alone=len(peers) == 1 and not join)
     storage = Storage(disk, settings.segment_bytes, lambda: rng.randbytes(8))
     transport = PeerTransport(name, bind, (server_tls, client_tls), rng)
     transport.greetings, transport.configured = Greetings(software, acme_directory, mesh), first
@@ -327,6 +328,12 @@ def open_log(  # noqa: PLR0913 - the whole surroundings of a server, by keyword
         undo.pop_all()
     log = ClusterLog(server, peers[name], transport, disk, workers, can_read)
     return log
+
+
+def _open_folder(directory: Path, *, founds_alone: bool) -> FolderDisk:
+    if founds_alone:
+        check_no_copy_inside(directory)
+    return FolderDisk(directory)
 
 
 def _check_owner(server: Server, directory: Path) -> None:

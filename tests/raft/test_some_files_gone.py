@@ -11,12 +11,13 @@ import pytest
 from controlplane.raft.backup import back_up
 from controlplane.raft.commit_mark import COMMITTED, CommitMark
 from controlplane.raft.disk import FolderDisk
-from controlplane.raft.founding import go_on_alone
+from controlplane.raft.founding import check_no_copy_inside, go_on_alone
 from controlplane.raft.segments import HardState
 from controlplane.raft.snapshots import MemberRecord
 from controlplane.raft.storage import Storage
-from orb.errors import StorageDamaged
+from orb.errors import InvalidInput, StorageDamaged
 from tests.raft.simdisk import SimDisk
+from tests.raft.test_covered_folder import run_on
 from tests.raft.test_former_leaders import start_apart
 from tests.raft.test_returned_majority import restart, store
 from tests.raft.test_storage import CONFIG, SALT, entries
@@ -146,6 +147,15 @@ def test_a_backup_without_the_newest_log_file_fails(tmp_path: Path) -> None:
 
     with pytest.raises(StorageDamaged, match="lacks its end"):
         back_up(data, tmp_path / "copy")
+
+
+def test_a_copy_one_level_down_is_refused_only_in_a_new_folder(tmp_path: Path) -> None:
+    run_on(tmp_path / "copy")
+    with pytest.raises(InvalidInput, match="has no data of a server, but"):
+        check_no_copy_inside(tmp_path)
+
+    run_on(tmp_path)
+    check_no_copy_inside(tmp_path)
 
 
 class CopyOnWriteDisk(SimDisk):
