@@ -42,6 +42,7 @@ class History(Core):
 
         def write() -> bool:
             self.storage.mark_committed(self.identity, mark)
+            self.storage.keep_identity(self.identity)
             return self.storage.has_lost_file()
 
         def done(result: bool | Exception) -> None:  # noqa: FBT001 - a result

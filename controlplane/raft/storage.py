@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 
 from controlplane.raft.commit_mark import CommitMark, marked_log_file, read_mark, write_mark
-from controlplane.raft.disk import Disk
+from controlplane.raft.disk import Disk, is_gone
 from controlplane.raft.log import Cut
 from controlplane.raft.segments import (
     REMEDY,
@@ -157,11 +157,20 @@ class Storage:
         if any(name.startswith(_OURS) for name in names):
             raise StorageDamaged(f"the file {IDENTITY} is missing", remedy=REMEDY)
         identity = self._salt().hex()
+        self._create_identity(identity)
+        return identity
+
+    def keep_identity(self, identity: str) -> None:
+        """Create its file again if another program has removed or emptied it. Call this after
+        `mark_committed`, which exposes a log that is gone too. Raises OSError."""
+        if is_gone(self._disk, IDENTITY, b"orb-raft"):
+            self._create_identity(identity)
+
+    def _create_identity(self, identity: str) -> None:
         self._disk.create(IDENTITY_NEW)
         self.write_identity(identity, IDENTITY_NEW)
         self._disk.rename(IDENTITY_NEW, IDENTITY)
         self._disk.sync_names()
-        return identity
 
     def write_identity(self, identity: str, file: str = IDENTITY) -> None:
         """Give this folder *identity*, durably. Raises OSError.

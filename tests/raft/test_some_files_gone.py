@@ -14,7 +14,7 @@ from controlplane.raft.disk import FolderDisk
 from controlplane.raft.founding import check_no_copy_inside, go_on_alone
 from controlplane.raft.segments import HardState
 from controlplane.raft.snapshots import MemberRecord
-from controlplane.raft.storage import Storage
+from controlplane.raft.storage import IDENTITY, Storage
 from orb.errors import InvalidInput, StorageDamaged
 from tests.raft.simdisk import SimDisk
 from tests.raft.test_covered_folder import run_on
@@ -116,14 +116,14 @@ def test_a_copy_whose_mark_was_read_after_its_log_still_starts() -> None:
     ("which", "how"),
     [
         *product(["oldest", "newest", "snapshot", "all"], ["emptied"]),
-        *product(["oldest", "snapshot"], ["deleted"]),  # this disk keeps no deleted file open
+        *product(["oldest", "snapshot", IDENTITY], ["deleted"]),  # this disk keeps none open
     ],
 )
 def test_a_running_server_stores_its_data_again(which: str, how: str) -> None:
     host = with_two_log_files()
     logs, snapshots = files(host), files(host, "snapshot-")
-    chosen = {"oldest": logs[:1], "newest": logs[-1:], "snapshot": snapshots}
-    for name in chosen.get(which, [*logs, *snapshots, COMMITTED]):
+    chosen = {"oldest": logs[:1], "newest": logs[-1:], "snapshot": snapshots, IDENTITY: [IDENTITY]}
+    for name in chosen.get(which, [*logs, *snapshots, COMMITTED, IDENTITY]):
         spoil(host, name, how)
     store(host.world, 1)
     host.world.run(10.0)
@@ -131,7 +131,8 @@ def test_a_running_server_stores_its_data_again(which: str, how: str) -> None:
 
     restart(host.world, "s1")
 
-    assert (len(rows), host.machine.rows, set(logs) & set(files(host))) == (8, rows, set())
+    left = set(logs) & set(files(host))
+    assert (len(rows), host.machine.rows, left) == (8, rows, set(logs if which == IDENTITY else ()))
 
 
 def test_a_backup_without_the_newest_log_file_fails(tmp_path: Path) -> None:
