@@ -8,15 +8,20 @@ from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from typing import Final, Protocol
 
+from agent.config import RuntimeKind
 from agent.lifecycle import EXIT_KILLED
 from agent.runtime.base import Running, Runtime, RuntimeFailure
+from orb.clock import Clock
 from orb.colocation import service_in
-from orb.concurrency import run_all
-from orb.ids import TaskId
+from orb.concurrency import run_all, run_until_first_ends
+from orb.ids import Millis, TaskId
 from orb.spec import TaskSpec
 
 STOPPED: Final = "it was stopped before the task whose `pid` it joins"
 KILLED: Final = "it was killed by the end of the task whose `pid` it joins"
+WAIT_MS_MAX: Final = Millis(60_000)
+"""A task waits this long for its sidecars, or its own grace period if that is longer. Then it gets
+its signal: it serves nobody meanwhile, and the servers allow its stop only so much delay."""
 
 
 class Sidecar(Protocol):
@@ -35,26 +40,42 @@ class Sidecar(Protocol):
 class PidSidecars:
     """Knows which tasks end because the one that they have joined is stopped."""
 
-    def __init__(self, runtime: Runtime, tasks: Callable[[], Iterable[Sidecar]]) -> None:
-        self._runtime, self._tasks = runtime, tasks
+    def __init__(
+        self, runtime: Runtime, clock: Clock, tasks: Callable[[], Iterable[Sidecar]]
+    ) -> None:
+        self._runtime, self._clock, self._tasks = runtime, clock, tasks
         self._is_signalled: dict[TaskId, bool] = {}
+        self._unfinished: set[TaskId] = set()
+        """Those that may still run when the other task ends."""
 
-    async def stop_before(self, task: TaskId) -> None:
+    async def stop_before(self, task: TaskId, grace_ms: Millis) -> None:
         """Stop those of the *task*. One that also shares a network runs until it is killed: the
         task may need it as a proxy to finish its own work."""
-        known = {one.task: one for one in self._tasks()}
+        if self._runtime.name == RuntimeKind.PROCESS.value or not self._of(task):
+            return  # a process joins nothing, so it outlives the task
+        known = {one.task for one in self._tasks()}
         self._is_signalled = {key: one for key, one in self._is_signalled.items() if key in known}
-        await run_all(*(self._stop(one) for one in known.values() if _has_joined(one, task)))
+        self._unfinished &= known
+        limit_s = max(WAIT_MS_MAX, grace_ms) / 1000
+        await run_until_first_ends(self._stop_those_of(task), self._clock.sleep(limit_s))
 
     def why_ended(self, task: TaskId, seen: Running | None) -> str:
         """The reason if such a stop has ended the *task*, which is then not to blame; or empty."""
-        if self._is_signalled.get(task):
-            return STOPPED
         is_killed = seen is not None and seen.exit_code == EXIT_KILLED and not seen.oom_killed
-        return KILLED if is_killed and task in self._is_signalled else ""
+        if is_killed and task in self._unfinished:
+            return KILLED
+        return STOPPED if self._is_signalled.get(task) else ""
+
+    def _of(self, task: TaskId) -> list[Sidecar]:
+        return [one for one in self._tasks() if one.beside and _has_joined(one, task)]
+
+    async def _stop_those_of(self, task: TaskId) -> None:
+        await run_all(*map(self._stop, self._of(task)))
 
     async def _stop(self, sidecar: Sidecar) -> None:
-        await self.stop_before(sidecar.task)
+        if sidecar.is_up:
+            self._unfinished.add(sidecar.task)
+        await self._stop_those_of(sidecar.task)
         if not sidecar.is_up:
             return
         container = sidecar.spec.container
@@ -63,6 +84,7 @@ class PidSidecars:
             signal, grace_ms = container.declared_stop_signal, container.stop_grace_period_ms
             with suppress(RuntimeFailure):  # the other task must stop all the same
                 await self._runtime.stop(sidecar.task, signal, grace_ms)
+                self._unfinished.discard(sidecar.task)
 
 
 def _has_joined(sidecar: Sidecar, task: TaskId) -> bool:

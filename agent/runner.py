@@ -322,7 +322,7 @@ class Runner:
         if self._report.state is not TaskState.STOPPING:  # a retry keeps saying why it waits
             stopping = replace(self._report, state=TaskState.STOPPING, ready=False)
             self._record.publish(replace(stopping, message=self._condemned))
-        await self._tools.sidecars.stop_before(self.task)
+        await self._tools.sidecars.stop_before(self.task, self.spec.container.stop_grace_period_ms)
         await self._end_container()
         self._is_half_started = False
         await self._list_anew()
@@ -357,7 +357,7 @@ class Runner:
         await self._end_if_hidden()
         seen = self._container  # the container may be removed meanwhile
         cause = self._tools.sidecars.why_ended(self.task, seen)
-        end = ending(self._wanted, seen, self._condemned or cause)
+        end = ending(self._wanted, seen, cause or self._condemned)
         message = await explained(
             self._tools.runtime, self._assignment, seen, end, outlasted=self._outlasted
         )
@@ -367,7 +367,7 @@ class Runner:
         unseen = self._wanted is not Desired.RUN or seen is None or self._has_ended_unobserved
         if seen is not None and seen.stopped is not None and self._wanted is Desired.RUN:
             unseen = seen.stopped
-        unseen = (unseen or bool(cause)) and not self._condemned
+        unseen = bool(cause) or (unseen and not self._condemned)
         self._record.publish(
             replace(report, state=end[0], ready=False, message=message, unseen=unseen)
         )

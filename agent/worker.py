@@ -63,7 +63,7 @@ class Worker:
             images=images,
             lacks=Lacks(),
             hidden=HiddenContainers(clock),
-            sidecars=PidSidecars(runtime, self._runners.values),
+            sidecars=PidSidecars(runtime, clock, self._runners.values),
             request_listing=self._wake.set,
             are_volumes_free=self._are_volumes_free,
             missing_joined_service=self._missing_joined_service,

@@ -1,6 +1,7 @@
 """The kernel kills a sidecar with `pid: service:NAME` when that service ends."""
 
 import asyncio
+from collections.abc import Sequence
 from dataclasses import replace
 
 import pytest
@@ -12,7 +13,7 @@ from orb.ids import Millis, TaskId
 from orb.lifecycle import TaskState
 from orb.work import Assignment
 from tests.agent.builders import an_assignment
-from tests.agent.test_worker import Bench, stopped
+from tests.agent.test_worker import CHECK, Bench, stopped
 from tests.virtual_time import LoopClock, run
 
 MAIN = an_assignment(1)
@@ -44,7 +45,9 @@ def a_sidecar(number: int, of: int = 1, *, pid: str = "service:a", mode: str = "
     return replace(made, spec=spec, beside={"a": TaskId(of)})
 
 
-def ends(runtime: Kernel, *sidecars: Assignment, crash: int = 0) -> list[tuple[str, bool]]:
+def ends(
+    runtime: Kernel, *sidecars: Assignment, crash: int = 0, seconds: int = 5
+) -> list[tuple[str, bool]]:
     """Stop the first task. The message of each sidecar, and whether it is not to blame."""
 
     async def main() -> list[tuple[str, bool]]:
@@ -56,7 +59,7 @@ def ends(runtime: Kernel, *sidecars: Assignment, crash: int = 0) -> list[tuple[s
             await asyncio.sleep(0.5)
             if crash:
                 runtime.end(TaskId(crash), 1)
-            await asyncio.sleep(5)
+            await asyncio.sleep(seconds)
         assert bench.reporter.last(1).state is TaskState.STOPPED
         reports = [bench.reporter.last(one.task) for one in sidecars]
         return [(one.message, one.unseen) for one in reports]
@@ -82,7 +85,7 @@ def test_one_in_the_same_network_serves_the_task_to_its_end(
 
 
 def test_one_that_cannot_be_stopped_does_not_hold_up_the_task() -> None:
-    assert ends(Kernel(refuses=2), a_sidecar(2)) == [(STOPPED, True)]
+    assert ends(Kernel(refuses=2), a_sidecar(2)) == [(KILLED, True)]
 
 
 def test_other_sidecars_are_left_to_the_servers() -> None:
@@ -91,3 +94,58 @@ def test_other_sidecars_are_left_to_the_servers() -> None:
         ("exited with 137 (SIGKILL)", False)
     ]
     assert runtime.stopped == [1]
+
+
+def slow(made: Assignment, grace_s: int) -> Assignment:
+    """It uses all of its grace period."""
+    own = replace(
+        made.spec.container, image="fake/stubborn", stop_grace_period_ms=Millis(grace_s * 1_000)
+    )
+    return replace(made, spec=replace(made.spec, container=own))
+
+
+@pytest.mark.parametrize(("grace_s", "end_s"), [(10, 60 + 10), (100, 100 + 100)])
+def test_a_slow_chain_holds_up_the_task_for_a_limited_time(grace_s: int, end_s: int) -> None:
+    async def main() -> None:
+        bench, first = Bench(Kernel()), slow(MAIN, grace_s)
+        async with bench.working() as worker:
+            worker.take([first, a_sidecar(2), slow(a_sidecar(3, of=2), 3_600)])
+            await asyncio.sleep(2)
+            worker.change([stopped(first)], [])
+            await asyncio.sleep(end_s - 1)
+            assert await bench.here() == [(1, True), (2, True), (3, True)]
+            await asyncio.sleep(2)
+            assert await bench.here() == [(1, False), (2, False), (3, False)]
+        reports = map(bench.reporter.last, (2, 3))
+        assert [(one.message, one.unseen) for one in reports] == [(KILLED, True), (KILLED, True)]
+
+    run(main())
+
+
+def test_a_process_is_left_to_the_servers() -> None:
+    runtime = Kernel()
+    runtime.name = "process"
+    ends(runtime, a_sidecar(2))
+    assert runtime.stopped == [1]
+
+
+class Saving(Kernel):
+    """A sidecar answers no health check after its signal."""
+
+    is_told = False
+
+    async def stop(self, task: TaskId, signal: str, grace_ms: Millis) -> None:
+        self.is_told = True
+        await super().stop(task, signal, grace_ms)
+
+    async def probe(
+        self, task: TaskId, test: Sequence[str], timeout_ms: Millis
+    ) -> tuple[bool, str]:
+        is_well, answer = await super().probe(task, test, timeout_ms)
+        return is_well and not self.is_told, answer
+
+
+def test_one_that_fails_its_check_while_it_stops_uses_up_no_attempt() -> None:
+    made = slow(a_sidecar(2), 10)
+    checked = replace(made, spec=replace(made.spec, healthcheck=CHECK))
+    assert ends(Saving(), checked, seconds=20) == [(STOPPED, True)]
