@@ -16,6 +16,7 @@ from orb.colocation import service_in
 from orb.concurrency import run_all, run_until_first_ends
 from orb.ids import Millis, TaskId
 from orb.spec import TaskSpec
+from orb.work import Assignment
 
 STOPPED: Final = "it was stopped before the task whose `pid` it joins"
 KILLED: Final = "it was killed by the end of the task whose `pid` it joins"
@@ -47,17 +48,30 @@ class PidSidecars:
         self._is_signalled: dict[TaskId, bool] = {}
         self._unfinished: set[TaskId] = set()
         """Those that may still run when the other task ends."""
+        self._ending: set[TaskId] = set()
+        """The tasks that are being stopped, or end with one that is."""
 
     async def stop_before(self, task: TaskId, grace_ms: Millis) -> None:
         """Stop those of the *task*. One that also shares a network runs until it is killed: the
         task may need it as a proxy to finish its own work."""
-        if self._runtime.name == RuntimeKind.PROCESS.value or not self._of(task):
+        if self._runtime.name == RuntimeKind.PROCESS.value:
             return  # a process joins nothing, so it outlives the task
         known = {one.task for one in self._tasks()}
         self._is_signalled = {key: one for key, one in self._is_signalled.items() if key in known}
         self._unfinished &= known
+        self._ending = (self._ending & known) | {task}
+        if not self._of(task):
+            return
         limit_s = max(WAIT_MS_MAX, grace_ms) / 1000
         await run_until_first_ends(self._stop_those_of(task), self._clock.sleep(limit_s))
+
+    def ending_service(self, assignment: Assignment) -> str:
+        """The service whose end would kill the task, which therefore must not start; or empty. The
+        servers replace a stopped sidecar at once, also beside a task that stops as unhealthy."""
+        container = assignment.spec.container
+        service = service_in(container.security.pid)
+        is_ending = assignment.beside.get(service) in self._ending
+        return service if is_ending and not service_in(container.networking.mode) else ""
 
     def why_ended(self, task: TaskId, seen: Running | None) -> str:
         """The reason if such a stop has ended the *task*, which is then not to blame; or empty."""
@@ -73,6 +87,7 @@ class PidSidecars:
         await run_all(*map(self._stop, self._of(task)))
 
     async def _stop(self, sidecar: Sidecar) -> None:
+        self._ending.add(sidecar.task)
         if sidecar.is_up:
             self._unfinished.add(sidecar.task)
         await self._stop_those_of(sidecar.task)

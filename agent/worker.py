@@ -212,7 +212,7 @@ class Worker:
             is_up = runner is not None and runner.is_up
             if not is_up and joined.get(service, VOLUMES_FROM) != VOLUMES_FROM:
                 return service
-        return ""
+        return self._tools.sidecars.ending_service(assignment)
 
     def _load(self) -> None:
         """Load the tasks of the last agent; report their last states until the runtime answers."""

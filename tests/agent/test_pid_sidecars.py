@@ -149,3 +149,21 @@ def test_one_that_fails_its_check_while_it_stops_uses_up_no_attempt() -> None:
     made = slow(a_sidecar(2), 10)
     checked = replace(made, spec=replace(made.spec, healthcheck=CHECK))
     assert ends(Saving(), checked, seconds=20) == [(STOPPED, True)]
+
+
+@pytest.mark.parametrize(("mode", "expected"), [("", []), ("service:a", [(2, True)])])
+def test_only_a_possible_proxy_starts_in_a_task_that_is_stopping(
+    mode: str, expected: list[tuple[int, bool]]
+) -> None:
+    async def main() -> None:
+        bench, first = Bench(Kernel()), slow(MAIN, 10)
+        async with bench.working() as worker:
+            worker.take([first])
+            await asyncio.sleep(2)
+            worker.change([stopped(first)], [])
+            await asyncio.sleep(1)
+            worker.change([a_sidecar(2, mode=mode)], [])
+            await asyncio.sleep(2)
+            assert await bench.here() == [(1, True), *expected]
+
+    run(main())
