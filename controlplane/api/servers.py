@@ -64,7 +64,11 @@ class Servers:
                 raise Conflict(
                     f"{name} is already a server of this cluster, at {theirs[1]} (for the "
                     f"other servers: {theirs[0]})",
-                    remedy=f"replace it with `orbctl server replace {name} {name}=HOST`",
+                    remedy=(
+                        "if this is the same server, there is nothing to do; if it has moved, "
+                        "change `servers` in its file. For a new machine or an empty folder, run "
+                        f"`orbctl server replace {name} {name}=HOST`"
+                    ),
                 )
             if peer == theirs[0] or client == theirs[1]:
                 raise Conflict(

@@ -111,6 +111,16 @@ def test_a_server_at_the_address_of_another_one_is_told_how_to_take_its_place() 
     )
 
 
+def test_a_server_added_again_under_another_address_is_told_when_to_replace_it() -> None:
+    with pytest.raises(Conflict) as refused:
+        added(adding("s2", "b.example.com:7400", "b.example.com:7401"))
+
+    assert refused.value.remedy == (
+        "if this is the same server, there is nothing to do; if it has moved, change `servers` "
+        "in its file. For a new machine or an empty folder, run `orbctl server replace s2 s2=HOST`"
+    )
+
+
 def test_a_learner_is_promoted_and_a_voter_left_as_it_is() -> None:
     async def story() -> tuple[list[bool], list[tuple[str, ...]]]:
         members = FakeMembers()
