@@ -128,7 +128,7 @@ class Segments:
             if not self._open(name, data, last=last):
                 continue
             self._forget_before_a_hole(name, found)
-            segment = _Segment(name)
+            segment = _Segment(name, self._last_index())
             self._segments.append(segment)
             for payload in self._frames(name, data, found, last=last, up_to_gap=up_to_gap):
                 self._take(name, payload, segment, found)
@@ -191,6 +191,10 @@ class Segments:
         if dropped:
             self._disk.sync_names()
 
+    def _last_index(self) -> int:
+        """The highest index in all segments; one without entries has that of those before it."""
+        return self._segments[-1].last_index if self._segments else 0
+
     def _write(self, payload: bytes) -> None:
         number = self._sequence + 1
         crc = self._checksum(number, payload)
@@ -244,7 +248,7 @@ class Segments:
             if name in self._disk.names():
                 self._disk.remove(name)
             raise
-        before = self._segments[-1].last_index if self._segments else 0
+        before = self._last_index()
         if self._segments and self._segments[-1].name == name:
             self._segments.pop()  # it was created before, but nothing could be written to it
         self._segments.append(_Segment(name, before))

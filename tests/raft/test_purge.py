@@ -75,6 +75,24 @@ def test_what_follows_a_purge_is_kept_and_the_next_purge_waits() -> None:
     assert all(name.startswith("snapshot") for name in on_disk(lone, b"again"))
 
 
+def test_a_purge_ends_after_a_restart_in_its_middle_although_no_entry_follows() -> None:
+    world = World(1, 3)
+    world.run(5.0)
+    write(world)
+    host = next(host for host in world.hosts.values() if host is not world.leader())
+    assert host.server is not None
+    host.server.make_snapshot()
+    world.run(1.0)
+    host.server.storage.begin_file()
+    host.crash()
+    host.start()
+    host.machine.forgotten_at = host.machine.applied
+
+    world.run(70.0)
+
+    assert len([name for name in host.disk.names() if name.startswith("log-")]) == 1
+
+
 def test_without_secrets_a_small_log_stays_as_it_is() -> None:
     lone = lone_with(OTHER)
     before = lone.disk.names()
