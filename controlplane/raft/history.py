@@ -21,6 +21,8 @@ class History(Core):
         self._mark_after = 0.0
         self.file_lost_at = 0
         """What was committed when a file was last found missing; a snapshot must replace that."""
+        self.lost_snapshot = 0
+        """The index of the snapshot that was last found missing; it replaces no log file."""
         self._lacks_file = False
 
     def recall_committed(self) -> None:
@@ -40,16 +42,19 @@ class History(Core):
         mark = CommitMark(index, journal.term_at(index) or 0, self.term)
         self._mark_after = math.inf
 
-        def write() -> bool:
+        def write() -> tuple[bool, bool]:
             self.storage.mark_committed(self.identity, mark)
             self.storage.keep_identity(self.identity)
-            return self.storage.has_lost_file()
+            return self.storage.has_lost_log_file(), self.storage.snapshots.has_lost_file()
 
-        def done(result: bool | Exception) -> None:  # noqa: FBT001 - a result
+        def done(result: tuple[bool, bool] | Exception) -> None:
             self._mark_after = self.around.clock() + MARK_EVERY_S
             if not isinstance(result, Exception):
                 self._marked = index
-                self._note_files(index, lacks_one=result)
+                lacks_log, lacks_snapshot = result
+                if lacks_snapshot and self.snapshot is not None:
+                    self.lost_snapshot = self.snapshot.index
+                self._note_files(index, lacks_one=lacks_log or lacks_snapshot)
 
         self.around.bulk.submit(write, done)
 

@@ -37,9 +37,10 @@ class Purge(Install):
 
     def _purge(self, now: float) -> None:
         """Do the next step: start a new log file, create a snapshot, or delete the old files."""
+        saved = self.snapshot.index if self.snapshot else 0
         if self._closed_at is None:
             self._ask(self.storage.begin_file, self._closed)
-        elif self.snapshot is not None and self.snapshot.index >= self._closed_at:
+        elif saved >= self._closed_at and saved > self.lost_snapshot:
             end = self._closed_at
             self._ask(lambda: self.storage.drop_to(end), lambda _: self._dropped_to(end))
         elif self.last_applied >= self._closed_at:

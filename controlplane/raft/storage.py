@@ -130,9 +130,9 @@ class Storage:
             ),
         )
 
-    def has_lost_file(self) -> bool:
-        """Whether a file was removed or emptied meanwhile; called by the thread for snapshots."""
-        return self._segments.has_lost_file() or self.snapshots.has_lost_file()
+    def has_lost_log_file(self) -> bool:
+        """Whether one was removed or emptied meanwhile; called by the thread for snapshots."""
+        return self._segments.has_lost_file()
 
     def is_shortened(self) -> bool:
         """Whether the newest log file is shorter than it was created; `load` may shorten it."""

@@ -135,6 +135,25 @@ def test_a_running_server_stores_its_data_again(which: str, how: str) -> None:
     assert (len(rows), host.machine.rows, left) == (8, rows, set(logs if which == IDENTITY else ()))
 
 
+def test_a_deleted_snapshot_of_the_newest_entry_replaces_no_log_file() -> None:
+    host = with_two_log_files()
+    world, logs = host.world, files(host)
+    assert host.server is not None
+    for _ in range(2):  # the files are checked a second after the first change
+        world.propose(host)
+        world.run(0.2)
+    host.server.make_snapshot()
+    world.run(0.1)
+    spoil(host, files(host, "snapshot-")[0], "deleted")
+    world.run(60.0)
+    assert files(host)[:-1] == logs
+
+    store(world, 1)
+    rows = list(host.machine.rows)
+    restart(world, "s1")
+    assert (host.machine.rows, set(logs) & set(files(host))) == (rows, set())
+
+
 def test_a_backup_without_the_newest_log_file_fails(tmp_path: Path) -> None:
     data = tmp_path / "data"
     with closing(FolderDisk(data)) as disk:
