@@ -142,7 +142,7 @@ def must_release_data(survey: Survey, service: Service) -> bool:
         return False
     revisions = survey.state.revisions_of_service[service.key]
     gives = any(survey.left_data(service, one) for one in revisions)
-    if gives and any(keeps_down(survey, service, one) for one in _needed(survey, service)):
+    if gives and any(keeps_down(survey, service, one) for one in needed(survey, service)):
         return True
     moves = survey.data_moves
     ring = moves.exchanging(service)
@@ -156,7 +156,7 @@ def must_release_data(survey: Survey, service: Service) -> bool:
     return not survey.exchange_waits[first]
 
 
-def _needed(survey: Survey, service: Service) -> Iterator[Service]:
+def needed(survey: Survey, service: Service) -> Iterator[Service]:
     """The services for which it waits, also through others that wait."""
     seen, waiting = {service.key}, [service]
     while waiting:

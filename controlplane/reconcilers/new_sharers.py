@@ -4,11 +4,10 @@ The volume has no node yet, so each of them alone would seem to fit on any.
 """
 
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
 
-from controlplane.reconcilers.growing import bound_to, claims
 from controlplane.reconcilers.named_data import next_home
 from controlplane.reconcilers.replica_tasks import Place, is_over, place_of
+from controlplane.reconcilers.room_beside_sharers import displaces
 from controlplane.reconcilers.successor import Planned, Successor, tasks_of
 from controlplane.reconcilers.survey import Survey
 from controlplane.scheduler.affinity import has_served
@@ -17,7 +16,7 @@ from controlplane.scheduler.data_nodes import counterparts, kept_sidecars
 from controlplane.state import bound_paths, colocation, last_uses
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.homes import data_home, tracked_volumes
-from controlplane.state.tables import Node, State
+from controlplane.state.tables import State
 from orb.ids import NodeName, ReplicaKey
 
 
@@ -88,7 +87,7 @@ def _objection(survey: Survey, places: Sequence[Place], others: dict[ReplicaKey,
             beside = tuple(one for one in new if one.replica != place.replica.key)
             successor = Successor(survey, place, place.service.revision, going, beside)
             why = successor.of_node(node)
-            if not why and required and _displaces(successor, together, node):
+            if not why and required and displaces(successor, together, node):
                 why = f"{node.name} has too little room left"
             if why:
                 break
@@ -100,31 +99,6 @@ def _objection(survey: Survey, places: Sequence[Place], others: dict[ReplicaKey,
         f" {key.name} stays: {why}; make a place for all of them on one node, or use a volume that"
         " all nodes reach, such as NFS, or a volume for each"
     )
-
-
-def _displaces(successor: Successor, together: Sequence[Place], node: Node) -> bool:
-    """Whether they stop elsewhere for room that others need for their next task. The scheduler
-    would serve those first, and leave these without a node."""
-    survey, keys = successor.survey, {one.replica.key for one in together}
-    if not any(_runs(one) and node.name not in {t.node for t in one.wanted} for one in together):
-        return False
-    rivals = (*bound_to(survey, node.name), *_waiting_sharers(survey, node.name))
-    others = {one.replica.key: one for one in rivals if one.replica.key not in keys}
-    now = replace(successor, going={}, planned=()).room_on(node)
-    taken = claims(survey, node, successor.key, now, others.values())
-    return not successor.spec.reservations.fits(successor.room_on(node) - taken)
-
-
-def _waiting_sharers(survey: Survey, node: NodeName) -> Iterator[Place]:
-    """The replicas that are down and have no home, and that a sharer leads to the node."""
-    state = survey.state
-    there = (task.replica for task in state.tasks_at(node) if task.wanted)
-    for key in dict.fromkeys(other for one in there for other in colocation.sharing(state, one)):
-        place = place_of(state, state.services[key.owner], key)
-        if place is None or _runs(place) or place.replica.home or not has_served(state, key):
-            continue
-        if any(state.spec_of(task).local_volumes for task in place.wanted):
-            yield place
 
 
 def _required_nodes(survey: Survey, together: Sequence[Place]) -> set[NodeName]:

@@ -74,6 +74,8 @@ class Survey(TaskSurvey):
     """Caches for which revisions a node has room, if their replicas may run on any node."""
     between_tasks: dict[NodeName, list[Place]] = field(default_factory=dict)
     """Caches the replicas that wait for their next task, by the node of their last one."""
+    waiting_sharers: dict[NodeName, list[Place]] = field(default_factory=dict)
+    """Caches those that wait with a new shared volume, by the nodes of their sharers."""
     taken_room: dict[AppKey, tuple[Service, str] | None] = field(default_factory=dict)
     """Caches which service of a release keeps a replica down, and how."""
     givers: dict[None, Mapping[str, Sequence[SpecKey]]] = field(default_factory=dict)

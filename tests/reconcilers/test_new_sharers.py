@@ -4,10 +4,14 @@ from dataclasses import replace
 
 import pytest
 
+from controlplane.reconcilers import decide
+from controlplane.state.view import View
 from orb.ids import AppKey
 from orb.lifecycle import ReleaseStatus
-from orb.spec import Dependency, ServiceSpec
+from orb.spec import Dependency, ServiceSpec, UpdateConfig
 from tests.factories import a_volume
+from tests.reconcilers.settling import failed, scaled
+from tests.reconcilers.test_cost_of_renames import calls
 from tests.reconcilers.test_joiners import Real, breaks, newest
 from tests.reconcilers.test_move_to_named_volume import side
 from tests.reconcilers.test_named_on_unfit_node import with_port
@@ -126,3 +130,57 @@ def test_it_leaves_that_room_to_one_that_waits_beside_another_sharer(
     )
     toy.run(1)
     assert (toy.where("db/1"), newest(toy, "job/1").revision) == (["-"], revision)
+
+
+def beside_data(web: ServiceSpec) -> Real:
+    db = service("db", "own", cpus=15)
+    toy = running(on("n1", service("job", cpus=40)), on("n2", web), on("n2", db))
+    toy.stops_slowly = True
+    return toy
+
+
+@pytest.mark.parametrize("awaits", ["job", "web", "port"])
+@pytest.mark.parametrize(
+    ("cpus", "expected"),
+    [(9, ["db/1@n2 r2 RUNNING", "job/1@n2 r2 RUNNING", "web/1@n2 r2 RUNNING"]), (10, APART)],
+)
+def test_it_takes_the_room_of_a_crashing_one_whose_repair_waits_for_it_and_fits(
+    awaits: str, cpus: int, expected: list[str]
+) -> None:
+    toy = beside_data(with_port(service("web", cpus=15)))
+    toy.behaviour = lambda t: failed(t) if (t.replica.service, t.revision) == ("db", 1) else None
+    toy.run(10)
+    db = service("db", "own", cpus=15)
+    db = with_port(db) if awaits == "port" else after(awaits, db)
+    toy.apply_app(service("job", "z"), after("job", service("web", "z", cpus=cpus)), db)
+    toy.run(30, step_ms=1_000)
+    assert [one for one in toy.living() if "@None" not in one] == expected
+
+
+def test_it_leaves_the_room_to_one_that_waits_for_it_and_has_crashed_once() -> None:
+    toy = beside_data(service("web", cpus=15))
+    old = newest(toy, "job/1").id
+    toy.behaviour = breaks(newest(toy, "db/1").id)
+    toy.run(0.1, step_ms=100)
+    db = after("job", service("db", "own", cpus=15))
+    toy.apply_app(service("job", "z"), after("job", service("web", "z", cpus=9)), db)
+    toy.run(10)
+    assert (toy.living(), newest(toy, "job/1").id) == (["db/1@n2 r1 RUNNING", *APART], old)
+
+
+def cost_of_moving(count: int) -> int:
+    def many(name: str, *volumes: str) -> ServiceSpec:
+        return scaled(service(name, *volumes, cpus=0), count)
+
+    toy = Real(nodes=2)
+    others = on("n2", many("worker", "y")), on("n2", service("cron", "y", cpus=0))
+    toy.apply_app(on("n1", many("job")), on("n2", many("web")), *others)
+    toy.run(60, step_ms=20_000)
+    job = replace(many("job", "z"), update=UpdateConfig(parallelism=0))
+    toy.apply_app(job, after("job", many("web", "z")), *others)
+    toy.apply_all(decide(View(state=toy.state, heard=toy.heard), toy.now))
+    return calls(lambda: decide(View(state=toy.state, heard=toy.heard), toy.now))
+
+
+def test_twice_as_many_replicas_cost_twice_as_much() -> None:
+    assert cost_of_moving(40) < 2.2 * cost_of_moving(20)
