@@ -57,7 +57,8 @@ def _waiting_sharers(survey: Survey, node: NodeName) -> Sequence[Place]:
                 continue
             if any(state.spec_of(task).local_volumes for task in place.wanted):
                 tasks = (t for one in colocation.sharing(state, key) for t in state.tasks_in(one))
-                for name in {t.node for t in tasks if t.wanted and t.node and t.node in found}:
+                nodes = (t.node for t in tasks if t.wanted and t.node and t.node in found)
+                for name in dict.fromkeys(nodes):
                     found[name].append(place)
     return found[node]
 
@@ -89,6 +90,6 @@ def _growth(survey: Survey, down: Sequence[Place], later: Sequence[Task]) -> Res
     """How much more is reserved once the replicas that are *down* and those of the *later* tasks
     run their newest versions."""
     state = survey.state
-    keys = {*(one.replica.key for one in down), *(task.replica for task in later)}
+    keys = dict.fromkeys([*(one.replica.key for one in down), *(task.replica for task in later)])
     new = sum((state.services[key.owner].spec.task.reservations for key in keys), Resources())
     return new - sum((state.spec_of(task).reservations for task in later), Resources())
