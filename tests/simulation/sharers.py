@@ -42,14 +42,15 @@ def has_no_room_with_its_sharers(state: State, key: ReplicaKey) -> bool:
 
 
 def has_no_room_beside_closed_sharer(state: State, task: Task) -> bool:
-    """Whether its new volume is to be on the node of a sharer whose update may not begin yet, and
-    that node lacks the room for it."""
+    """Whether its new volume is to be on the node of a sharer whose update waits for this one or
+    for one without a node, and that node lacks the room for it."""
     key = task.replica
     sharers = colocation.sharing(state, key)
     if any(homes.data_home(state, one) for one in (key, *sharers)):
         return False
     closed = (one for one in sharers if not state.services[one.owner].is_open)
-    nodes = {t.node for one in closed for t in state.tasks_in(one) if t.wanted and t.node}
+    waiting = (one for one in closed if _is_held_up(state, one.owner, key.owner))
+    nodes = {t.node for one in waiting for t in state.tasks_in(one) if t.wanted and t.node}
     needs = state.services[key.owner].spec.task.reservations
 
     def has_room(node: NodeName) -> bool:
@@ -58,6 +59,16 @@ def has_no_room_beside_closed_sharer(state: State, task: Task) -> bool:
         return needs.fits(state.nodes[node].facts.capacity - held)
 
     return bool(nodes) and not any(map(has_room, nodes))
+
+
+def _is_held_up(state: State, key: ServiceKey, by: ServiceKey) -> bool:
+    """Whether the service depends on *by* or on one that lacks a node, directly or not."""
+    found = [key]
+    for service in filter(None, map(state.services.get, found)):
+        needed = (ServiceKey(*key.owner, one.service) for one in service.spec.depends_on)
+        found += [one for one in needed if one not in found]
+    unplaced = {state.tasks[name].replica.owner for name in state.unplaced}
+    return not {by, *unplaced}.isdisjoint(found[1:])
 
 
 def _has_served(state: State, key: ReplicaKey) -> bool:

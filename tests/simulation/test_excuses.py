@@ -300,3 +300,17 @@ def test_the_only_node_of_a_new_sharer_has_the_most_allowed(most: int, *, expect
     assert is_excused(cluster, "db/1") is expected
     cluster.run(2)
     assert (oldest(cluster, "db/1").revision == 1) is expected
+
+
+@pytest.mark.parametrize("waiting", [("a",), ("a", "db")])
+def test_a_new_sharer_that_waits_for_another_service_is_no_excuse(waiting: tuple[str, ...]) -> None:
+    """Once that is ready, they move together."""
+    cluster, waits = Real(), (Dependency(service="cache"),)
+    apply(cluster, "shop", service("a", cpus=40), service("db", cpus=40))
+    cluster.run(10)
+    new = service("a", FILES, cpus=30), service("db", FILES, cpus=30)
+    sharers = (replace(one, depends_on=waits) if one.name in waiting else one for one in new)
+    apply(cluster, "shop", *sharers, service("cache", cpus=1))
+    excused = is_excused(cluster, "db/1")
+    cluster.run(10)
+    assert (excused, oldest(cluster, "db/1").revision) == (False, 2)
