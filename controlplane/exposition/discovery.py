@@ -10,10 +10,12 @@ import grpc
 
 from controlplane.metrics.copying import channel_to
 from controlplane.raft.peer_listener import is_loopback
-from controlplane.state.tables import State, Task
+from controlplane.state.indexes import spec_key
+from controlplane.state.tables import SpecKey, State, Task
 from orb.config_kinds import Address, parse_address
 from orb.errors import Unavailable
 from orb.ids import ServerName
+from orb.passwords import hidden
 from orb.tls import Credentials
 from orb.v1 import server_pb2 as pb
 
@@ -29,6 +31,8 @@ Find = Callable[[str], Awaitable[Address | None]]
 Raises Unavailable or OSError."""
 
 _NO_LABEL: Final = re.compile(r"[^a-zA-Z0-9_]")
+_LOGIN: Final = re.compile(r"(basic|digest)auth|authorization", re.IGNORECASE)
+"""In the names of labels that give logins to proxies such as Traefik and Caddy."""
 
 
 def find_with(credentials: Credentials) -> Find:
@@ -84,12 +88,15 @@ def tasks(state: State) -> Iterator[str]:
     after relabelling."""
     yield "["
     comma = ""
+    of_spec: dict[SpecKey, dict[str, str]] = {}  # looking for passwords takes time
     for count, number in enumerate(list(state.tasks)):
         if count % TASKS_PER_PIECE == 0:
             yield ""
         task = state.tasks.get(number)
         if task is not None and task.ready and task.wanted and task.ports:
-            meta = _meta(state, task)  # its spec may be deleted between two pieces
+            if (key := spec_key(task)) not in of_spec:  # it may be deleted between two pieces
+                of_spec[key] = _labels(state.spec_of(task).container.labels)
+            meta = of_spec[key] | _meta(task)
             for port, target in _targets(task).items():
                 labels = {**meta, "__meta_orb_port": str(port)}
                 yield comma + json.dumps(_group(str(target), labels))
@@ -107,11 +114,18 @@ def _targets(task: Task) -> dict[int, Address]:
     return found
 
 
-def _meta(state: State, task: Task) -> dict[str, str]:
-    key = task.replica
-    own = state.spec_of(task).container.labels
+def _labels(own: Mapping[str, str]) -> dict[str, str]:
+    """The labels of a container without passwords: the reader needs no certificate."""
+    named = {_NO_LABEL.sub("_", name): text for name, text in own.items()}
     return {
-        **{f"__meta_orb_label_{_NO_LABEL.sub('_', name)}": text for name, text in own.items()},
+        f"__meta_orb_label_{name}": "***" if _LOGIN.search(name) else hidden(name, text)
+        for name, text in named.items()
+    }
+
+
+def _meta(task: Task) -> dict[str, str]:
+    key = task.replica
+    return {
         "__meta_orb_environment": key.environment,
         "__meta_orb_app": key.app,
         "__meta_orb_service": key.service,

@@ -5,6 +5,8 @@ import socket
 from dataclasses import replace
 from pathlib import Path
 
+import pytest
+
 from controlplane.exposition import discovery
 from controlplane.exposition.discovery import find_with, reached_at
 from controlplane.state import indexes
@@ -192,3 +194,25 @@ def test_the_list_of_targets_is_finished_although_a_task_is_deleted_meanwhile() 
             indexes.drop_service(state, service)
             indexes.drop_task(state, task)
     assert [one["targets"] for one in json.loads(text)] == [["10.0.0.5:20080"], ["10.0.0.5:20081"]]
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "shown"),
+    [
+        ("homepage.widget.key", "hunter2", "***"),
+        ("homepage.widget.password", "hunter2", "***"),
+        ("traefik.http.middlewares.admin.basicauth.users", "ann:$apr1$x$y", "***"),
+        ("traefik.http.middlewares.a.headers.customrequestheaders.Authorization", "Basic x", "***"),
+        ("ofelia.job-exec.dump.command", "mysqldump -phunter2 shop", "mysqldump -p*** shop"),
+        ("backup.url", "postgres://ann:hunter2@db/shop", "postgres://ann:***@db/shop"),
+        ("prometheus.io/path", "/actuator/prometheus", "/actuator/prometheus"),
+        ("org.opencontainers.image.authors", "Ann", "Ann"),
+    ],
+)
+def test_passwords_in_labels_are_hidden(name: str, value: str, shown: str) -> None:
+    container = ContainerSpec(image="a", labels={name: value})
+    service = a_service(spec=a_service_spec(task=TaskSpec(container=container)))
+    ports = (BoundPort(container=80, host=20_001, address="10.0.0.5"),)
+    state = a_state_with(service, replace(a_task(1, "web/1", node="n1"), ports=ports))
+    (found,) = json.loads("".join(discovery.tasks(state)))
+    assert [text for key, text in found["labels"].items() if "_label_" in key] == [shown]
