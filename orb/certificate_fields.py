@@ -66,11 +66,11 @@ def host_names(certificate: "x509.Certificate") -> tuple[str, ...]:
 
 
 def is_self_issued(certificate: "x509.Certificate") -> bool:
-    """Whether its subject is its issuer. The library cannot read names in Latin-1, which OpenSSL
-    accepts; such a subject differs from every issuer that it can read."""
+    """Whether its subject is its issuer. The library cannot read names in Latin-1 or with bit
+    strings, which OpenSSL accepts; such a subject differs from every issuer that it can read."""
     try:
         return certificate.issuer == certificate.subject
-    except ValueError:
+    except (ValueError, TypeError):
         return False
 
 

@@ -320,7 +320,7 @@ def _chain(certificate: "x509.Certificate") -> Chain:
     )
     try:
         names, issuer = fields.host_names(certificate), certificate.issuer.rfc4514_string()
-    except ValueError:
+    except (ValueError, TypeError):  # TypeError: a bit string in a name
         why = "the names or extensions of its certificate cannot be read; text must be in UTF-8"
         raise InvalidInput(why, remedy="Get a new certificate.") from None
     return Chain(span=span, names=names, issuer=issuer)

@@ -229,9 +229,14 @@ def test_a_thumbprint_is_that_of_the_public_key_alone() -> None:
 
 def in_latin_1(made: bytes, text: str) -> bytes:
     """The chain with a name as a T61String with an umlaut, as older programs write it."""
+    return with_name(made, text, 0x14, f"ü{text[1:]}".encode("latin-1"))
+
+
+def with_name(made: bytes, text: str, tag: int, content: bytes) -> bytes:
+    """The chain with a value of another type and the same length in place of a name."""
     der = ssl.PEM_cert_to_DER_cert(pem.certificates_of(made).decode())
     old = bytes([0x0C, len(text)]) + text.encode()
-    new = bytes([0x14, len(text)]) + f"ü{text[1:]}".encode("latin-1")
+    new = bytes([tag, len(text)]) + content
     changed = ssl.DER_cert_to_PEM_cert(der.replace(old, new)).encode()
     return made.replace(pem.certificates_of(made), changed)
 
@@ -271,3 +276,18 @@ def test_any_damaged_byte_of_a_certificate_is_read_or_refused() -> None:
         except InvalidInput:
             refused += 1
     assert refused > len(der) / 2
+
+
+def test_a_subject_with_a_bit_string_changes_nothing() -> None:
+    made, span = pem.issue(pem.issue(AUTHORITY, "ca.example.org", NOW)[0], HOST, NOW)
+    odd = with_name(made, HOST, 0x03, b"\0" + HOST[1:].encode())
+    assert (pem.read(odd), pem.has_explicit_curve(odd)) == (pem.read(made), False)
+    assert pem.trust(odd) == pem.Trust((HOST,), span.not_after)
+
+
+def test_an_issuer_with_a_bit_string_is_refused_and_not_trusted() -> None:
+    name = pem.AUTHORITY_NAME
+    odd = with_name(pem.issue(AUTHORITY, HOST, NOW)[0], name, 0x03, b"\0" + name[1:].encode())
+    with pytest.raises(InvalidInput, match="cannot be read"):
+        pem.read(odd)
+    assert pem.trust(odd) == pem.NO_TRUST
