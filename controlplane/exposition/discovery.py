@@ -96,6 +96,7 @@ def tasks(state: State) -> Iterator[str]:
         if task is not None and task.ready and task.wanted and task.ports:
             if (key := spec_key(task)) not in of_spec:  # it may be deleted between two pieces
                 of_spec[key] = _labels(state.spec_of(task).container.labels)
+                yield ""
             meta = of_spec[key] | _meta(task)
             for port, target in _targets(task).items():
                 labels = {**meta, "__meta_orb_port": str(port)}
