@@ -25,12 +25,27 @@ def exclude_clusters(context: Path, dockerfile: str = "") -> None:
     root = context.resolve()
     own = root / f"{dockerfile or 'Dockerfile'}{IGNORE_FILE}"
     files = [root / IGNORE_FILE, *([own] if own.is_file() else [])]
-    for cluster in sorted(set(_clusters_in(root))):
+    clusters = sorted(set(_clusters_in(root)))
+    for cluster in clusters:
         keys = []
         with suppress(PermissionError):  # then the builder cannot read them either
             keys = [each.relative_to(root) for each in (cluster / "certs").rglob("*.pem")]
         for file in files:
             _exclude(root, cluster.relative_to(root), keys, file)
+    if clusters and all(map(_leaves_its_folder, files)):
+        note(
+            f"warning: BuildKit ignores {files[0]}, because the link is absolute or leaves its "
+            "folder: `COPY .` puts the keys of the local cluster into the image\n"
+            "  → replace the link with a copy of the file"
+        )
+
+
+def _leaves_its_folder(file: Path) -> bool:
+    """Whether it is a link that BuildKit cannot follow, because it sees only that folder."""
+    if not file.is_symlink():
+        return False
+    first = PurePath(normpath(file.readlink())).parts[:1]
+    return first in {("/",), ("..",)} or not file.resolve().is_relative_to(file.parent.resolve())
 
 
 def _clusters_in(root: Path) -> Iterator[Path]:

@@ -85,3 +85,33 @@ def test_a_pattern_that_would_exclude_files_of_the_project_is_refused(home: Path
     with pytest.raises(Failed, match=r"c\?\? in .dockerignore would also exclude .*/cmd"):
         exclude_clusters(project)
     assert not (project / ".dockerignore").exists()
+
+
+@pytest.mark.parametrize(
+    ("target", "has_own", "warns"),
+    [
+        ("../shared", False, True),
+        ("../project/shared", False, True),
+        ("{project}/shared", False, True),
+        ("second-link", False, True),
+        ("shared", False, False),
+        ("../shared", True, False),
+    ],
+)
+def test_a_link_that_buildkit_does_not_follow_gets_a_warning(
+    home: Path, capsys: pytest.CaptureFixture[str], target: str, *, has_own: bool, warns: bool
+) -> None:
+    project = home / "project"
+    start_in(project / ".orb/dev")
+    (project / "second-link").symlink_to("../shared")
+    file = project / ".dockerignore"
+    file.symlink_to(target.format(project=project))
+    for each in (file, project / "Dockerfile.dockerignore")[: 1 + has_own]:
+        each.write_text(".orb\n")
+    exclude_clusters(project)
+    warning = (
+        f"warning: BuildKit ignores {file}, because the link is absolute or leaves its folder: "
+        "`COPY .` puts the keys of the local cluster into the image\n"
+        "  → replace the link with a copy of the file\n"
+    )
+    assert capsys.readouterr().err == warning * warns
