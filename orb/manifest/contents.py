@@ -78,6 +78,8 @@ class Given:
     sources: dict[Key, Source] = field(default_factory=dict)
     contents: dict[str, bytes] = field(default_factory=dict)
     """By their digests."""
+    secret_paths: set[str] = field(default_factory=set)
+    """The files of all declared secrets, also of those that no service uses."""
 
     def use(self, key: Key, place: Place) -> str | None:
         """The digest of the content that a service uses at *place*; None, with an error, if it is

@@ -22,7 +22,7 @@ from orb.manifest.context import Context
 from orb.manifest.diagnostics import Place, excerpt
 from orb.manifest.keys import Support, Table
 from orb.manifest.networks import read_external
-from orb.manifest.nodes import Entry, MapNode, Node, is_null
+from orb.manifest.nodes import Entry, MapNode, Node, Scalar, is_null
 from orb.manifest.other_keys import CONFIG, SECRET
 from orb.manifest.service_keys import GRANT
 from orb.spec import Mount, MountKind
@@ -70,6 +70,9 @@ def read_declared(entries: Entries, context: Context) -> None:
             refused = _refused(entry.node, table, found)
             declared = Declared(entry.key_place, found, external, outside, refused=refused)
             context.given.declared[kind, name] = declared
+            file = found["file"].node if kind is FileKind.SECRET and "file" in found else None
+            if isinstance(file, Scalar) and not file.text.startswith("~"):  # `~` may be an error
+                context.given.secret_paths.add(str(context.path(file.text)))
 
 
 def _refused(node: Node, table: Table, kept: Entries) -> bool:

@@ -1,13 +1,14 @@
 """Writes `build`, `configs` and `secrets` in canonical form.
 
 Configs are written with their content, secrets never. A secret is written with its source; if that
-is unknown, with asterisks, which the loader refuses.
+is unknown, with asterisks, which the loader refuses. A config whose file or variable holds a secret
+is written with its source too.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
-from orb.contents import FileKind, Grant
+from orb.contents import ConfigSpec, FileKind, Grant
 from orb.manifest.build_spec import BuildSpec
 from orb.manifest.contents import Given, Source
 from orb.manifest.emit import Value, pairs, present, size, text, texts
@@ -75,7 +76,8 @@ def declared_files(app: AppSpec, given: Given | None) -> Mapping[str, Value]:
     """The top level's `configs` and `secrets`."""
     configs: dict[str, Value] = {}
     for config in app.configs:
-        content = None if given is None else given.contents.get(config.digest)
+        is_hidden = given is not None and _is_secret_too(config, app, given)
+        content = None if given is None or is_hidden else given.contents.get(config.digest)
         shown = None if content is None else _text(content)
         configs[config.name] = (
             _by_source(given, (FileKind.CONFIG, config.name))
@@ -90,6 +92,13 @@ def declared_files(app: AppSpec, given: Given | None) -> Mapping[str, Value]:
             else _by_source(given, (FileKind.SECRET, secret.name))
         )
     return present({"configs": configs, "secrets": secrets})
+
+
+def _is_secret_too(config: ConfigSpec, app: AppSpec, given: Given) -> bool:
+    """Whether its file or variable holds a secret, as when a bound folder contains that of one."""
+    source = given.sources.get((FileKind.CONFIG, config.name), Source())
+    is_equal = any(secret.digest == config.digest for secret in app.secrets)
+    return source.path in given.secret_paths or (is_equal and source != Source())
 
 
 def granted_files(grants: Sequence[Grant]) -> Mapping[str, Value]:

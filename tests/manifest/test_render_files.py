@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 
 from orb.manifest import load
 from orb.manifest.render import render
+from orb.manifest.render_sources import declared_files
 from tests.manifest.loading import loaded
 from tests.soak import examples
 
@@ -54,3 +55,27 @@ def test_the_text_of_secrets_is_never_written(tmp_path: Path) -> None:
     written = render(found.app, found.given)
     assert "hidden" not in written
     assert f"file: {tmp_path}/s.txt" in written.replace('"', "")
+
+
+@pytest.mark.parametrize(
+    ("use", "source"),
+    [
+        ("secrets: [s]", "file: conf/db.txt"),
+        ("secrets: [s]", "file: link"),
+        ("secrets: [s]", "environment: PASSWORD"),
+        ("build: {secrets: [s]}", "file: conf/db.txt"),
+        ("init: true", "file: ./conf/db.txt"),
+    ],
+)
+def test_nor_is_it_written_as_a_file_of_a_bind(tmp_path: Path, use: str, source: str) -> None:
+    (tmp_path / "conf").mkdir()
+    (tmp_path / "conf/app.ini").write_text("shown")
+    (tmp_path / "conf/db.txt").write_text("p")
+    (tmp_path / "link").symlink_to("conf/db.txt")
+    body = f"services: {{web: {{image: i, volumes: ['./conf:/conf:ro'], {use}}}}}\n"
+    body += f"secrets: {{s: {{{source}}}}}\n"
+    found = loaded(tmp_path, body, {"PASSWORD": "p"})
+    assert declared_files(found.app, found.given)["configs"] == {
+        "app.ini": {"content": "shown"},
+        "db.txt": {"file": f"{tmp_path}/conf/db.txt"},
+    }
