@@ -291,8 +291,8 @@ class _ForRelease(_Fetch):
             if (await self._pull_on(node, need)).lack:
                 failed.add(node)
 
-        if need.may_pull or not others():  # a node that pulled it for others may have lost it
-            await self._search(need.pin, is_enough=lambda: need.may_pull or bool(others()))
+        # Known holders are asked too: a prune may have deleted their image.
+        await self._search(need.pin, is_enough=lambda: need.may_pull or bool(others()))
         if sources := others():
             return sources, []
         helpers, users = self._helpers(need, failed)

@@ -181,6 +181,12 @@ def test_a_node_that_has_lost_the_image_is_no_source() -> None:
     assert (fleet.fetch(new(DB)), fleet.having) == ([], {"n1", "n2"})
 
 
+def test_a_build_that_was_pruned_since_its_plan_stops_the_release() -> None:
+    fleet = Fleet(running(DB))
+    fleet.hold(BUILT, NodeName("n2"))
+    assert fleet.fetch(new(DB, BUILT)) == [("n1", "no other node has it", True)]
+
+
 def test_a_node_that_has_the_image_causes_no_wait() -> None:
     fleet = Fleet(running(DB), n1="has")
     assert (fleet.fetch(new(DB)), fleet.pulls, fleet.took_s) == ([], [], 0)
