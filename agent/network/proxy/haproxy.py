@@ -104,10 +104,10 @@ class Haproxy:
         if is_too_old(version) and not self.found:  # once one is found, the search does not resume
             version = ""
         self.found = f"haproxy {version}" if version else ""
-        if self._bound is None and self._process.running() and self._shape_left() == REPLACED:
-            # The files do not tell which ports it has.
+        if self._bound is None and self._process.running():  # its files may be lost or older
+            noted = frozenset() if self._shape_left() == REPLACED else self.listens()
             await self._process.held.take()
-            self._bound = self._process.held.listening() or None
+            self._bound = (self._process.held.listening() | noted) or None
             self._process.held.drop()
         return self.found
 
@@ -175,10 +175,9 @@ class Haproxy:
         others = [place for place in places if place not in self._bound]
         refused = {place: why for place in others if (why := objection(place.address, place.port))}
         holders = self._holders.of(refused)
-        named = {
-            place: f"{why}: {holders[place]}" if place in holders else why
-            for place, why in refused.items()
-        }
+        left = self._process.left_over(holders)
+        named = {at: why for at, why in refused.items() if at not in left}
+        named |= {at: f"{named[at]}: {holder}" for at, holder in holders.items() if at in named}
         return self._neighbours.with_absent(named, others, holders)
 
     async def run(self) -> None:
@@ -242,10 +241,10 @@ class Haproxy:
         await self._workers.apply_to_all(layout)
 
     def _shape_left(self) -> str:
-        """The shape of a process that is already running. If the files differ, an agent may have
-        ended during a reload, and nobody knows which of them is in force."""
+        """The shape of a process that is already running. If the files are lost, or differ because
+        an agent has ended during a reload, nobody knows what is in force."""
         good = texts.shape_of(self._process.good)
-        return good if good == texts.shape_of(self._process.read(FILE)) else REPLACED
+        return good if good and good == texts.shape_of(self._process.read(FILE)) else REPLACED
 
     def _text(self, layout: Layout) -> str:
         return texts.config_text(layout, replace(self._setting, can_hold=self.can_hold))

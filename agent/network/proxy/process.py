@@ -12,10 +12,13 @@ import resource
 import shutil
 import signal
 import subprocess
+from collections.abc import Mapping
 from pathlib import Path
 from typing import IO, Final
 
+from agent.network.addresses import Holder
 from agent.network.base import ProxyFailure
+from agent.network.layout import Place
 from agent.network.proxy import former_workers as former
 from agent.network.proxy.held_sockets import GIVEN, HeldSockets
 from agent.network.proxy.lists import LISTS
@@ -224,6 +227,12 @@ class HaproxyProcess:
             if state_of(written) not in {"", "Z", "X"} and self._is_ours(written):
                 return written
         return 0
+
+    def left_over(self, holders: Mapping[Place, Holder]) -> frozenset[Place]:
+        """The places of processes that the next start ends, as one whose files were deleted."""
+        if not holders or self.running():
+            return frozenset()
+        return frozenset(at for at, holder in holders.items() if self._is_ours(holder.process))
 
     async def has_ended(self, worker: int) -> bool:
         """Whether a worker that does not answer has ended; waits a moment for its end."""

@@ -269,8 +269,12 @@ def test_an_agent_that_is_told_to_stop_during_a_reload_stops(tmp_path: Path) -> 
     with_bench(tmp_path, story)
 
 
-def test_the_next_agent_knows_the_ports_of_a_reload_that_was_cut_short(tmp_path: Path) -> None:
-    """It took its own proxy for another program, and reported the new port as taken for good."""
+@pytest.mark.parametrize("is_restored", [False, True])
+def test_the_next_agent_knows_the_ports_that_the_files_lack(
+    tmp_path: Path, *, is_restored: bool
+) -> None:
+    """A reload was cut short, or the files are from an older copy. The agent took its own proxy
+    for another program, and reported the new port as taken for good."""
 
     async def story(bench: Bench) -> None:
         before, more = bench.layout(1), bench.layout(1, others=1)
@@ -278,6 +282,8 @@ def test_the_next_agent_knows_the_ports_of_a_reload_that_was_cut_short(tmp_path:
         good = bench.process.good
         await bench.proxy.put(more)
         bench.process.is_good(good)  # the agent has ended before it noted the success
+        if is_restored:
+            bench.process.use(good)
         bench.proxy._layout = None
         bench.proxy._process.held.drop()
         successor = Haproxy(tmp_path, SystemClock())
@@ -291,6 +297,36 @@ def test_the_next_agent_knows_the_ports_of_a_reload_that_was_cut_short(tmp_path:
             await successor.end()
 
     with_bench(tmp_path, story)
+
+
+@pytest.mark.parametrize("lost", ["configurations", "files", "folder"])
+def test_the_next_agent_keeps_the_ports_of_a_proxy_whose_files_were_deleted(
+    tmp_path: Path, lost: str
+) -> None:
+    """It took the proxy for another program, and left all its ports closed for a minute."""
+    folder = tmp_path / "proxy"
+
+    async def story(bench: Bench) -> None:
+        await bench.proxy.put(bench.layout(1))
+        bench.proxy._layout = None
+        bench.proxy._process.held.drop()  # as at the end of the agent
+        for path in list(folder.glob("*.cfg" if lost == "configurations" else "*")):
+            path.unlink()
+        if lost == "folder":
+            folder.rmdir()
+        successor = Haproxy(folder, SystemClock())
+        await successor.find()
+        assert await bench.answers()  # the servers may be away
+        try:
+            with socket.create_server((HERE, 0)) as other:
+                taken = Place(*other.getsockname())
+                assert [*successor.refused([Place(HERE, bench.port), taken])] == [taken]
+            await successor.put(bench.layout(2))
+            await patiently(bench.answers)
+        finally:
+            await successor.end()
+
+    with_bench(folder, story)
 
 
 def test_a_reload_does_not_wait_for_a_process_that_was_killed(tmp_path: Path) -> None:
