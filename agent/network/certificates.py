@@ -112,10 +112,11 @@ class DiskCertificates:
                 self._wake.clear()
 
     def _deleted(self) -> frozenset[str]:
-        """The certificates whose files are gone; the proxy would refuse every configuration that
-        names one. Wanted ones stay in use, because the running proxy still has them."""
+        """The certificates whose files are gone or empty; the proxy would refuse every
+        configuration that names one. Wanted ones stay in use: the running proxy still has them."""
         try:
-            there = os.listdir(self.folder)  # noqa: PTH208 - much faster for many files
+            with os.scandir(self.folder) as entries:
+                there = [entry.name for entry in entries if _has_content(entry)]
         except FileNotFoundError:
             there = []
         except OSError:
@@ -189,6 +190,13 @@ def certificates_of(routes: Iterable[Route]) -> frozenset[str]:
     """The certificates that ingress rules name."""
     rules = chain.from_iterable(route.rules for route in routes)
     return frozenset(rule.certificate for rule in rules if rule.certificate)
+
+
+def _has_content(entry: os.DirEntry[str]) -> bool:
+    try:
+        return entry.stat().st_size > 0
+    except FileNotFoundError:  # a partial file has just been renamed
+        return False
 
 
 def _found(folder: Path) -> list[str]:

@@ -152,8 +152,9 @@ def test_what_is_wanted_no_more_is_asked_for_no_more(tmp_path: Path) -> None:
     with_bench(tmp_path, story)
 
 
-def test_deleted_files_are_fetched_again_or_no_longer_used(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("how", ["deleted", "emptied"])
+def test_lost_files_are_fetched_again_or_no_longer_used(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, how: str
 ) -> None:
     monkeypatch.setattr(certificates, "LOOK_SECONDS", 0.01)
     folder = tmp_path / "keys"
@@ -162,14 +163,18 @@ def test_deleted_files_are_fetched_again_or_no_longer_used(
         for content in (OTHER, PAIR):
             bench.certificates.want(wanted(content))
             await bench.come(content)
-        shutil.rmtree(folder)
+        for path in folder.iterdir():
+            path.write_bytes(b"")
+        if how == "deleted":
+            shutil.rmtree(folder)
         async with asyncio.timeout(5):
             await bench.has_questions.wait()
         assert bench.certificates.here == wanted(PAIR)
         await bench.come(PAIR)
 
     with_bench(folder, story)
-    assert [path.read_bytes() for path in folder.iterdir()] == [PAIR]
+    left = [PAIR] if how == "deleted" else [b"", PAIR]
+    assert sorted(path.read_bytes() for path in folder.iterdir()) == left
 
 
 @pytest.mark.parametrize("mask", [0o002, 0o077])
