@@ -121,6 +121,7 @@ class DiskStore:
         path = self._path(kept.assignment.task)
         partial = path.with_suffix(".partial")
         try:
+            self._tasks.mkdir(mode=0o700, exist_ok=True)  # a cleaner may have deleted it
             partial.write_bytes(msgspec.json.encode(_File(STORE_VERSION, kept)))
             partial.replace(path)
         except OSError as error:

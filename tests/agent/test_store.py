@@ -66,6 +66,15 @@ def test_a_file_of_a_version_to_come_is_set_aside(tmp_path: Path) -> None:
     assert (tmp_path / "damaged" / "7.json").exists()
 
 
+def test_a_folder_that_a_cleaner_has_deleted_is_created_again(tmp_path: Path) -> None:
+    store = DiskStore(tmp_path)
+    (tmp_path / "tasks").rmdir()
+
+    store.keep(KEPT)
+
+    assert (list(store.load()), (tmp_path / "tasks").stat().st_mode & 0o777) == ([KEPT], 0o700)
+
+
 def test_a_disk_that_takes_nothing_does_not_stop_the_agent(tmp_path: Path) -> None:
     store = DiskStore(tmp_path)
     (tmp_path / "tasks" / "7.partial").mkdir()
