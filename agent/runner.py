@@ -102,7 +102,7 @@ class Runner:
 
     async def run(self) -> None:
         """Do one step after another until the task is removed."""
-        self._record.announce()
+        self._record.begin(has_container=self._container is not None)
         if self._container is not None and self._record.missing:
             await self._report_made_folders()
         step = None

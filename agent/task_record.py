@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from agent.reporter import Reporter, log_change
 from agent.store import Kept, Store
-from agent.task_reports import fitting
+from agent.task_reports import fitting, recalled
 from orb.clock import Clock
 from orb.lifecycle import TERMINAL, TaskState
 from orb.work import Assignment, Report
@@ -20,6 +20,15 @@ class TaskRecord:
         self.ended_s: float | None = None
         """When this agent learned of its end, by the monotonic clock."""
         self._note_end_time()
+
+    def begin(self, *, has_container: bool) -> None:
+        """Announce the task. If the servers know of a start that its record lacks, as on a full
+        disk or in an older copy, it may have done its work and must not start again."""
+        may_have_run = not has_container and self.report.state < TaskState.STARTING
+        if may_have_run and (gone := recalled(self.assignment, None)):
+            self.publish(gone)
+        else:
+            self.announce()
 
     def announce(self) -> None:
         """Store and report the task as it is."""

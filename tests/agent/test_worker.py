@@ -512,6 +512,24 @@ def test_an_agent_that_lost_its_store_takes_over_what_is_assigned_to_it() -> Non
     with_bench(story)
 
 
+@pytest.mark.parametrize(
+    ("state", "runs"), [(S.ASSIGNED, False), (S.PREPARING, False), (S.STARTING, True)]
+)
+def test_an_outdated_record_does_not_start_a_task_again(state: TaskState, *, runs: bool) -> None:
+    """The disk was full, or the record is from an older copy; then the container was pruned. Only
+    a start that the record shows as begun is continued."""
+
+    async def story(bench: Bench) -> None:
+        bench.store.keep(Kept(an_assignment(1), Report(task=TaskId(1), state=state)))
+        async with bench.working() as worker:
+            worker.take([replace(an_assignment(1), started=True)])
+            await asyncio.sleep(5)
+            expected = ([(1, True)], False) if runs else ([], True)
+            assert (await bench.here(), bench.reporter.last(1).gone) == expected
+
+    with_bench(story)
+
+
 @pytest.mark.parametrize("state", [TaskState.ASSIGNED, TaskState.PREPARING, TaskState.STARTING])
 def test_a_new_agent_starts_a_stored_task_only_if_the_servers_still_want_it(
     state: TaskState,
