@@ -18,7 +18,7 @@ from orb.contents import (
     ends_with_a_line_break,
 )
 from orb.manifest.contents import Declared, Key, Source, is_secret, is_secret_name
-from orb.manifest.context import Context
+from orb.manifest.context import Context, home_folder
 from orb.manifest.diagnostics import Place, excerpt
 from orb.manifest.keys import Support, Table
 from orb.manifest.networks import read_external
@@ -70,9 +70,14 @@ def read_declared(entries: Entries, context: Context) -> None:
             refused = _refused(entry.node, table, found)
             declared = Declared(entry.key_place, found, external, outside, refused=refused)
             context.given.declared[kind, name] = declared
-            file = found["file"].node if kind is FileKind.SECRET and "file" in found else None
-            if isinstance(file, Scalar) and not file.text.startswith("~"):  # `~` may be an error
-                context.given.secret_paths.add(str(context.path(file.text)))
+            if kind is FileKind.SECRET and "file" in found:
+                _note_secret_file(found["file"].node, context)
+
+
+def _note_secret_file(file: Node, context: Context) -> None:
+    """Without a home folder, `~` is an error only if the secret is used."""
+    if isinstance(file, Scalar) and (file.text[:1] != "~" or home_folder(context.variables)):
+        context.given.secret_paths.add(str(context.path(file.text)))
 
 
 def _refused(node: Node, table: Table, kept: Entries) -> bool:

@@ -5,6 +5,7 @@ is unknown, with asterisks, which the loader refuses. A config whose file or var
 is written with its source too.
 """
 
+import os
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
@@ -75,8 +76,9 @@ def _build(build: BuildSpec) -> Mapping[str, Value]:
 def declared_files(app: AppSpec, given: Given | None) -> Mapping[str, Value]:
     """The top level's `configs` and `secrets`."""
     configs: dict[str, Value] = {}
+    files = set() if given is None else set(map(_real, given.secret_paths))
     for config in app.configs:
-        is_hidden = given is not None and _is_secret_too(config, app, given)
+        is_hidden = given is not None and _is_secret_too(config, app, given, files)
         content = None if given is None or is_hidden else given.contents.get(config.digest)
         shown = None if content is None else _text(content)
         configs[config.name] = (
@@ -94,11 +96,21 @@ def declared_files(app: AppSpec, given: Given | None) -> Mapping[str, Value]:
     return present({"configs": configs, "secrets": secrets})
 
 
-def _is_secret_too(config: ConfigSpec, app: AppSpec, given: Given) -> bool:
+def _is_secret_too(config: ConfigSpec, app: AppSpec, given: Given, files: set[str]) -> bool:
     """Whether its file or variable holds a secret, as when a bound folder contains that of one."""
     source = given.sources.get((FileKind.CONFIG, config.name), Source())
-    is_equal = any(secret.digest == config.digest for secret in app.secrets)
-    return source.path in given.secret_paths or (is_equal and source != Source())
+    if source.path and _real(source.path) in files:
+        return True
+    has_text = source != Source() and given.contents.get(config.digest) != b""
+    return has_text and any(secret.digest == config.digest for secret in app.secrets)
+
+
+def _real(path: str) -> str:
+    """The path without links. That of an unused secret may be impossible."""
+    try:
+        return os.path.realpath(path)
+    except (OSError, ValueError):
+        return path
 
 
 def granted_files(grants: Sequence[Grant]) -> Mapping[str, Value]:

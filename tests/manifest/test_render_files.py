@@ -64,6 +64,8 @@ def test_the_text_of_secrets_is_never_written(tmp_path: Path) -> None:
         ("secrets: [s]", "file: link"),
         ("secrets: [s]", "environment: PASSWORD"),
         ("build: {secrets: [s]}", "file: conf/db.txt"),
+        ("build: {secrets: [s]}", "file: ~/conf/db.txt"),
+        ("build: {secrets: [s]}", "file: link"),
         ("init: true", "file: ./conf/db.txt"),
     ],
 )
@@ -74,8 +76,19 @@ def test_nor_is_it_written_as_a_file_of_a_bind(tmp_path: Path, use: str, source:
     (tmp_path / "link").symlink_to("conf/db.txt")
     body = f"services: {{web: {{image: i, volumes: ['./conf:/conf:ro'], {use}}}}}\n"
     body += f"secrets: {{s: {{{source}}}}}\n"
-    found = loaded(tmp_path, body, {"PASSWORD": "p"})
+    found = loaded(tmp_path, body, {"PASSWORD": "p", "HOME": str(tmp_path)})
     assert declared_files(found.app, found.given)["configs"] == {
         "app.ini": {"content": "shown"},
         "db.txt": {"file": f"{tmp_path}/conf/db.txt"},
     }
+
+
+@pytest.mark.parametrize("unused", ["loop", '"a\\0b"'])
+def test_an_empty_secret_or_an_impossible_one_hides_no_config(tmp_path: Path, unused: str) -> None:
+    (tmp_path / "loop").symlink_to("loop")
+    body = "services: {web: {image: i, configs: [c], secrets: [s]}}\n"
+    body += "configs: {c: {environment: C}}\n"
+    body += f"secrets: {{s: {{environment: S}}, unused: {{file: {unused}}}}}\n"
+    found = loaded(tmp_path, body, {"C": "", "S": ""})
+    again = loaded(tmp_path, render(found.app, found.given), {"S": ""})
+    assert again.app == found.app
