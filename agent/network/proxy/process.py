@@ -229,8 +229,9 @@ class HaproxyProcess:
         return 0
 
     def left_over(self, holders: Mapping[Place, Holder]) -> frozenset[Place]:
-        """The places of processes that the next start ends, as one whose files were deleted."""
-        if not holders or self.running():
+        """The places of processes that the next start ends, as one whose files were deleted. If
+        only its socket is lost, it is started again because it does not answer."""
+        if not holders or self.socket.owner():
             return frozenset()
         return frozenset(at for at, holder in holders.items() if self._is_ours(holder.process))
 

@@ -299,19 +299,23 @@ def test_the_next_agent_knows_the_ports_that_the_files_lack(
     with_bench(tmp_path, story)
 
 
-@pytest.mark.parametrize("lost", ["configurations", "files", "folder"])
+@pytest.mark.parametrize("lost", ["configurations", "all but its PID", "files", "folder"])
 def test_the_next_agent_keeps_the_ports_of_a_proxy_whose_files_were_deleted(
     tmp_path: Path, lost: str
 ) -> None:
     """It took the proxy for another program, and left all its ports closed for a minute."""
     folder = tmp_path / "proxy"
 
+    async def has_ended() -> bool:
+        return not HaproxyProcess(folder).running()
+
     async def story(bench: Bench) -> None:
         await bench.proxy.put(bench.layout(1))
         bench.proxy._layout = None
         bench.proxy._process.held.drop()  # as at the end of the agent
         for path in list(folder.glob("*.cfg" if lost == "configurations" else "*")):
-            path.unlink()
+            if (lost, path.name) != ("all but its PID", PID_FILE):
+                path.unlink()
         if lost == "folder":
             folder.rmdir()
         successor = Haproxy(folder, SystemClock())
@@ -321,6 +325,9 @@ def test_the_next_agent_keeps_the_ports_of_a_proxy_whose_files_were_deleted(
             with socket.create_server((HERE, 0)) as other:
                 taken = Place(*other.getsockname())
                 assert [*successor.refused([Place(HERE, bench.port), taken])] == [taken]
+            if lost == "all but its PID":
+                bench.process.kill()  # as the agent does once it has got no answer three times
+                await patiently(has_ended)
             await successor.put(bench.layout(2))
             await patiently(bench.answers)
         finally:
