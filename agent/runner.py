@@ -209,7 +209,7 @@ class Runner:
             await run_until_set(self._changed, self._tools.clock.sleep(CHECK_AGAIN_MS / 1000))
             return
         if other := self._tools.missing_joined_service(self._assignment):
-            self._record.say(f"waiting for {other}, whose network it joins")
+            self._record.say(f"waiting for {other}, whose container it joins")
             await run_until_set(self._changed, self._tools.clock.sleep(CHECK_AGAIN_MS / 1000))
             return
         is_empty = await self._tools.store.disks.check(self._assignment, self._failures)
