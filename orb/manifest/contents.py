@@ -80,6 +80,8 @@ class Given:
     """By their digests."""
     secret_paths: set[str] = field(default_factory=set)
     """The files of all declared secrets, also of those that no service uses."""
+    secret_variables: set[str] = field(default_factory=set)
+    """Likewise their variables."""
 
     def use(self, key: Key, place: Place) -> str | None:
         """The digest of the content that a service uses at *place*; None, with an error, if it is

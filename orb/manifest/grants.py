@@ -70,12 +70,15 @@ def read_declared(entries: Entries, context: Context) -> None:
             refused = _refused(entry.node, table, found)
             declared = Declared(entry.key_place, found, external, outside, refused=refused)
             context.given.declared[kind, name] = declared
-            if kind is FileKind.SECRET and "file" in found:
-                _note_secret_file(found["file"].node, context)
+            if kind is FileKind.SECRET:
+                _note_secret_source(found, context)
 
 
-def _note_secret_file(file: Node, context: Context) -> None:
+def _note_secret_source(found: Entries, context: Context) -> None:
     """Without a home folder, `~` is an error only if the secret is used."""
+    file, variable = (found[key].node if key in found else None for key in ("file", "environment"))
+    if isinstance(variable, Scalar) and variable.text:
+        context.given.secret_variables.add(variable.text)
     if isinstance(file, Scalar) and (file.text[:1] != "~" or home_folder(context.variables)):
         context.given.secret_paths.add(str(context.path(file.text)))
 

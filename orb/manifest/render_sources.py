@@ -5,8 +5,8 @@ is unknown, with asterisks, which the loader refuses. A config whose file or var
 is written with its source too.
 """
 
-import os
 from collections.abc import Iterable, Mapping, Sequence
+from pathlib import Path
 from typing import Final
 
 from orb.contents import ConfigSpec, FileKind, Grant
@@ -17,6 +17,9 @@ from orb.spec import AppSpec
 
 HIDDEN: Final = "***"
 """Replaces the file of a content that is unknown or secret."""
+
+_File = tuple[int, int] | str
+"""The device and inode of a file, or the path of one that is missing."""
 
 
 def build_keys(build: BuildSpec | None) -> Mapping[str, Value]:
@@ -76,7 +79,7 @@ def _build(build: BuildSpec) -> Mapping[str, Value]:
 def declared_files(app: AppSpec, given: Given | None) -> Mapping[str, Value]:
     """The top level's `configs` and `secrets`."""
     configs: dict[str, Value] = {}
-    files = set() if given is None else set(map(_real, given.secret_paths))
+    files = set() if given is None else set(map(_identity, given.secret_paths))
     for config in app.configs:
         is_hidden = given is not None and _is_secret_too(config, app, given, files)
         content = None if given is None or is_hidden else given.contents.get(config.digest)
@@ -96,21 +99,24 @@ def declared_files(app: AppSpec, given: Given | None) -> Mapping[str, Value]:
     return present({"configs": configs, "secrets": secrets})
 
 
-def _is_secret_too(config: ConfigSpec, app: AppSpec, given: Given, files: set[str]) -> bool:
+def _is_secret_too(config: ConfigSpec, app: AppSpec, given: Given, files: set[_File]) -> bool:
     """Whether its file or variable holds a secret, as when a bound folder contains that of one."""
     source = given.sources.get((FileKind.CONFIG, config.name), Source())
-    if source.path and _real(source.path) in files:
+    if source.path and _identity(source.path) in files:
+        return True
+    if source.variable in given.secret_variables:
         return True
     has_text = source != Source() and given.contents.get(config.digest) != b""
     return has_text and any(secret.digest == config.digest for secret in app.secrets)
 
 
-def _real(path: str) -> str:
-    """The path without links. That of an unused secret may be impossible."""
+def _identity(path: str) -> _File:
+    """The same for all links to a file. The file of an unused secret need not exist."""
     try:
-        return os.path.realpath(path)
+        found = Path(path).stat()
     except (OSError, ValueError):
         return path
+    return found.st_dev, found.st_ino
 
 
 def granted_files(grants: Sequence[Grant]) -> Mapping[str, Value]:

@@ -66,6 +66,7 @@ def test_the_text_of_secrets_is_never_written(tmp_path: Path) -> None:
         ("build: {secrets: [s]}", "file: conf/db.txt"),
         ("build: {secrets: [s]}", "file: ~/conf/db.txt"),
         ("build: {secrets: [s]}", "file: link"),
+        ("build: {secrets: [s]}", "file: hard"),
         ("init: true", "file: ./conf/db.txt"),
     ],
 )
@@ -74,6 +75,7 @@ def test_nor_is_it_written_as_a_file_of_a_bind(tmp_path: Path, use: str, source:
     (tmp_path / "conf/app.ini").write_text("shown")
     (tmp_path / "conf/db.txt").write_text("p")
     (tmp_path / "link").symlink_to("conf/db.txt")
+    (tmp_path / "hard").hardlink_to(tmp_path / "conf/db.txt")
     body = f"services: {{web: {{image: i, volumes: ['./conf:/conf:ro'], {use}}}}}\n"
     body += f"secrets: {{s: {{{source}}}}}\n"
     found = loaded(tmp_path, body, {"PASSWORD": "p", "HOME": str(tmp_path)})
@@ -92,3 +94,15 @@ def test_an_empty_secret_or_an_impossible_one_hides_no_config(tmp_path: Path, un
     found = loaded(tmp_path, body, {"C": "", "S": ""})
     again = loaded(tmp_path, render(found.app, found.given), {"S": ""})
     assert again.app == found.app
+
+
+@pytest.mark.parametrize("use", ["build: {secrets: [s]}", "init: true"])
+def test_nor_is_the_variable_of_a_secret_written_as_a_config(tmp_path: Path, use: str) -> None:
+    body = f"services: {{web: {{image: i, configs: [c, d], {use}}}}}\n"
+    body += "configs: {c: {environment: TOKEN}, d: {environment: D}}\n"
+    body += "secrets: {s: {environment: TOKEN}}\n"
+    found = loaded(tmp_path, body, {"TOKEN": "p", "D": "shown"})
+    assert declared_files(found.app, found.given)["configs"] == {
+        "c": {"environment": "TOKEN"},
+        "d": {"content": "shown"},
+    }
