@@ -46,12 +46,15 @@ class Finished:
         self._ends: dict[tuple[ServiceKey, int], bool] = {}
         """Whether a revision may end, by its service's last spec."""
         self._newest: dict[ServiceKey, tuple[int, TaskSpec]] = {}
+        self._paused: dict[ServiceKey, int] = {}
+        """The paused release that a server has failed."""
 
     def after(self, state: State) -> None:
         """Raise Violated if a replica runs again although nobody has requested that."""
         self._by = {key: task for key, task in self._by.items() if _is_wanted(state, *key[0])}
         for each in state.services.values():
             self._carry_over(state, each)
+            self._follow_resume(state, each)
             is_worker = each.spec.may_finish and not each.may_finish  # it was one in a good release
             self._ends[each.key, each.revision] = may_end(each.spec) and not is_worker
         for task in state.tasks.values():
@@ -85,6 +88,27 @@ class Finished:
                 others = state.tasks_in(task.replica)
                 same = (one for one in others if one.revision == task.revision)
                 self._beside.update(dict.fromkeys(one.id for one in same if _is_beside(one)))
+
+    def _follow_resume(self, state: State, service: Service) -> None:
+        """Forget the tasks of a server when a user resumes the release that it has failed. Their
+        exit code 0 is a failure, so they are tried again (docs/releases.md)."""
+        app, spec = state.apps[service.key.owner], service.spec
+        release = state.releases[app.key][app.release]
+        was_paused = self._paused.pop(service.key, None) == release.number
+        is_server = bool(spec.task.ports or spec.ingress) and not spec.is_job
+        if not is_server or spec.restart.condition is not RestartCondition.ON_FAILURE:
+            return
+        is_at_fault = (release.failed_replica or "").startswith(f"{spec.name}/")
+        if release.status is ReleaseStatus.PAUSED and is_at_fault:
+            self._paused[service.key] = release.number
+        elif release.status is ReleaseStatus.ROLLING and was_paused:
+            tried = dict.fromkeys(
+                task.id
+                for task in state.tasks.values()
+                if (task.replica.owner, task.revision) == (service.key, service.revision)
+            )
+            self._seen.update(tried)
+            self._by = {key: task for key, task in self._by.items() if task not in tried}
 
     def _carry_over(self, state: State, service: Service) -> None:
         """Keep the record of completed work if a revision changes only the content of a secret. A
