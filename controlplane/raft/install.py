@@ -153,7 +153,7 @@ class Install(Membership, History):
         is_recent = self.around.clock() - progress.heard_at <= SILENT_S_MAX
         return progress.sent_snapshot > 0 and is_recent
 
-    def _dropped(self, result: Exception | None) -> None:
+    def _dropped(self, result: object) -> None:
         """Files that could not be deleted are deleted after the next snapshot."""
 
     # -- sending

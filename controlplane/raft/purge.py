@@ -40,10 +40,12 @@ class Purge(Install):
         saved = self.snapshot.index if self.snapshot else 0
         if self._closed_at is None:
             self._ask(self.storage.begin_file, self._closed)
-        elif saved >= self._closed_at and saved > self.lost_snapshot:
-            end = self._closed_at
-            self._ask(lambda: self.storage.drop_to(end), lambda _: self._dropped_to(end))
-        elif self.last_applied >= self._closed_at:
+            return
+        # A new leader may have shortened the log.
+        end = self._closed_at = min(self._closed_at, self.journal.last_index)
+        if saved >= end and saved > self.lost_snapshot:
+            self._ask(lambda: self.storage.drop_to(end), self._dropped_to)
+        elif self.last_applied >= end:
             self._purge_after = now + self.settings.disk_retry_s
             self.make_snapshot()
 

@@ -34,7 +34,8 @@ _GAP: Final = bytes(16)
 there. Zeros that begin within a frame are a lost block."""
 _PREFIX: Final = "log-"
 _NAME: Final = re.compile(r"log-[0-9]{16}")
-_Count = Annotated[int, Meta(ge=0, le=2**62)]
+_INDEX_MAX: Final = 2**62
+_Count = Annotated[int, Meta(ge=0, le=_INDEX_MAX)]
 
 
 class Entry(Struct, frozen=True, array_like=True, tag=1):
@@ -90,6 +91,9 @@ class RecoveredLog:
 class _Segment:
     name: str
     last_index: int = 0
+    """Its entries after this index, if any, were replaced."""
+    lowest_index: int = _INDEX_MAX
+    """Of all its entries, also the replaced ones."""
     is_needed: bool = False
     """Whether it has a frame, and is not being deleted."""
 
@@ -131,7 +135,7 @@ class Segments:
             segment = _Segment(name, self._last_index())
             self._segments.append(segment)
             for payload in self._frames(name, data, found, last=last, up_to_gap=up_to_gap):
-                self._take(name, payload, segment, found)
+                self._take(name, payload, found)
                 segment.is_needed = True
         self._hard = found.hard
         return found
@@ -161,15 +165,21 @@ class Segments:
         if is_full or self._version != self._form.version:
             self._rotate(_FRAME.size + len(payload))
         self._write(payload)
-        segment = self._segments[-1]
         for record in records:
-            match record:
-                case Entry(index):
-                    segment.last_index = max(segment.last_index, index)
-                case HardState():
-                    self._hard = record
-                case Reset(index):
-                    segment.last_index = max(segment.last_index, index)
+            self._note(record)
+
+    def _note(self, record: Record) -> None:
+        """The newest segment durably has *record*, which may have shortened the log."""
+        if isinstance(record, HardState):
+            self._hard = record
+            return
+        newest = self._segments[-1]
+        if record.index < newest.last_index:
+            for segment in self._segments:
+                segment.last_index = min(segment.last_index, record.index)
+        newest.last_index = record.index
+        if isinstance(record, Entry):
+            newest.lowest_index = min(newest.lowest_index, record.index)
 
     def begin(self) -> int:
         """Start a new segment, so that older ones can be deleted; returns their last index."""
@@ -178,8 +188,9 @@ class Segments:
         self._rotate(0)
         return self._segments[-1].last_index
 
-    def drop_to(self, index: int) -> None:
-        """Delete the segments that hold nothing beyond *index*, oldest first."""
+    def drop_to(self, index: int) -> int:
+        """Delete the segments that hold nothing beyond *index*, oldest first. Returns the index up
+        to which no entry is left, at most that one."""
         dropped = False
         kept = 2 if self._offset == _HEADER.size else 1  # a blank one lacks term and vote
         while len(self._segments) > kept and self._segments[0].last_index <= index:
@@ -190,9 +201,10 @@ class Segments:
             dropped = True
         if dropped:
             self._disk.sync_names()
+        return min([index, *(segment.lowest_index - 1 for segment in self._segments)])
 
     def _last_index(self) -> int:
-        """The highest index in all segments; one without entries has that of those before it."""
+        """The end of the log; a segment without entries has that of those before it."""
         return self._segments[-1].last_index if self._segments else 0
 
     def _write(self, payload: bytes) -> None:
@@ -338,22 +350,21 @@ class Segments:
             at = data.find(FRAME_MAGIC, at + 1)
         return False
 
-    def _take(self, name: str, payload: bytes, segment: _Segment, found: RecoveredLog) -> None:
+    def _take(self, name: str, payload: bytes, found: RecoveredLog) -> None:
         try:
             records: list[Record] = _decode(self._form.upgraded(self._version, payload))
         except (DecodeError, ValidationError) as error:
             raise _damaged(name, f"a frame cannot be read: {error}") from error
         for record in records:
+            self._note(record)
             match record:
                 case HardState():
                     found.hard = record
-                case Reset(index):
+                case Reset():
                     found.entries.clear()
                     found.reset = record
-                    segment.last_index = max(segment.last_index, index)
-                case Entry(index):
+                case Entry():
                     self._place(name, record, found)
-                    segment.last_index = max(segment.last_index, index)
 
     def _place(self, name: str, entry: Entry, found: RecoveredLog) -> None:
         """Append *entry*, or replace a conflicting one."""

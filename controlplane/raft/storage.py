@@ -196,9 +196,10 @@ class Storage:
         """Start a new log file; returns the last index before it. Raises OSError."""
         return self._segments.begin()
 
-    def drop_to(self, index: int) -> None:
-        """Delete log files without entries beyond *index*. Raises OSError."""
-        self._segments.drop_to(index)
+    def drop_to(self, index: int) -> int:
+        """Delete log files without entries beyond *index*. Returns the index up to which no entry
+        is left, at most that one. Raises OSError."""
+        return self._segments.drop_to(index)
 
 
 def _holds(log: RecoveredLog, index: int, term: int) -> bool:

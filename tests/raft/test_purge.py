@@ -167,3 +167,33 @@ def test_a_server_that_is_silent_for_long_while_it_installs_a_snapshot_needs_no_
         world.run(1.0)
 
     assert (restored.call_count, slow.machine.applied) == (1, leader.machine.applied)
+
+
+@pytest.mark.parametrize("waited_s", [0, 7], ids=["before the purge", "during the purge"])
+def test_a_secret_leaves_a_log_that_a_new_leader_has_shortened(waited_s: int) -> None:
+    lone = lone_with(SECRET, OTHER)
+    lone.machine.rows, lone.machine.forgotten_at = lone.machine.rows[1:], 3
+    lone.say("s2", Append(1, 3, 1, 3, 1, [(1, b"\x00never committed")] * 9))
+    lone.write()
+    lone.wait(waited_s)
+
+    lone.say("s3", Append(2, 3, 1, 4, 1, [(2, b"\x00instead")]))
+    lone.wait(7)
+
+    assert on_disk(lone, b"hunter2") == []
+    assert Storage(lone.disk, 65536, lambda: b"saltsalt").load().last == (4, 2)
+
+
+def test_a_secret_that_replaces_entries_during_a_purge_gets_its_own() -> None:
+    lone = lone_with(OTHER)
+    lone.machine.forgotten_at = 2
+    lone.say("s2", Append(1, 2, 1, 2, 1, [(1, b"\x00never committed")] * 2))
+    lone.wait(7)
+
+    lone.say("s3", Append(2, 2, 1, 3, 1, [(2, SECRET), (2, b"\x00delete it")]))
+    lone.write()
+    lone.machine.rows, lone.machine.forgotten_at = lone.machine.rows[:1], 4
+    lone.say("s3", Append(2, 4, 2, 4, 1, []))
+    lone.wait(40)
+
+    assert on_disk(lone, b"hunter2") == []
