@@ -70,10 +70,10 @@ class Disk(Protocol):
         ...
 
 
-def is_gone(disk: Disk, name: str, magic: bytes) -> bool:
-    """Whether a file that began with *magic* was removed or emptied."""
+def is_gone(disk: Disk, name: str, magic: bytes, offset: int = 0) -> bool:
+    """Whether a file that had *magic* at *offset* was removed or has lost it."""
     try:
-        return disk.read(name, 0, len(magic)) != magic
+        return disk.read(name, offset, len(magic)) != magic
     except OSError as error:
         return isinstance(error, FileNotFoundError)
 

@@ -63,7 +63,7 @@ class History(Core):
             self.file_lost_at = index
         if lacks_one and not self._lacks_file:
             log.error(
-                "a data file was deleted, renamed or emptied: its data will be stored again",
+                "a data file was deleted, replaced or emptied: its data will be stored again",
                 remedy=(
                     "never delete, rotate or compress these files. Do not stop this server "
                     "before `orb-server backup` succeeds"

@@ -36,7 +36,6 @@ _LAG: Final = Histogram("orb.raft.timer_lag", "s", "How late agreement's timers 
 CAMPAIGNS_UNHEARD: Final = 2
 """Without a leader, a server that answers none of this many elections counts as unhealthy."""
 
-
 FOUNDERS_WITHIN_S: Final = 3.0
 """The servers of a new cluster start together; missing ones are only reported after this time."""
 
@@ -292,6 +291,8 @@ class ClusterLog:
         self._server.close()
         for worker in self._workers:
             await worker.stop()
+        if self._broken.cancelled():  # after a failure, memory is not trusted
+            self._server.store_lost_files()
         self._disk.close()
 
     # -- what status says

@@ -96,6 +96,11 @@ class _Segment:
     """Of all its entries, also the replaced ones."""
     is_needed: bool = False
     """Whether it has a frame, and is not being deleted."""
+    written: tuple[bytes, int] = (SEGMENT_MAGIC, 0)
+    """The header and offset of the last write. A copy that has taken the file's name lacks it."""
+
+    def is_lost(self, disk: Disk) -> bool:
+        return is_gone(disk, self.name, SEGMENT_MAGIC) or is_gone(disk, self.name, *self.written)
 
 
 class Segments:
@@ -149,9 +154,9 @@ class Segments:
         return "".join(segment.name for segment in self._segments[-1:])
 
     def has_lost_file(self) -> bool:
-        """Whether another program has removed or emptied a file. Any thread may ask."""
+        """Whether another program has removed, replaced or emptied a file. Any thread may ask."""
         return any(
-            one.is_needed and is_gone(self._disk, one.name, SEGMENT_MAGIC) and one.is_needed
+            one.is_needed and one.is_lost(self._disk) and one.is_needed
             for one in self._segments[:]  # `drop_to` may delete one meanwhile
         )
 
@@ -216,6 +221,7 @@ class Segments:
         self._disk.write(name, self._offset, frame)
         self._disk.sync(name)
         self._begun = False
+        self._segments[-1].written = (frame[: _FRAME.size], self._offset)
         self._offset += len(frame)
         self._sequence = number
         self._segments[-1].is_needed = True

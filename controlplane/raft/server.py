@@ -11,6 +11,7 @@ from controlplane.raft.core import Answer, Kind, RaftState, Surroundings
 from controlplane.raft.elections import Elections
 from controlplane.raft.founding import Founding
 from controlplane.raft.log import ENTRY_BYTES_MAX, PROPOSALS_MAX, Cut, NotMember, StateMachine
+from controlplane.raft.lost_files import LostFiles
 from controlplane.raft.messages import (
     Append,
     AppendReply,
@@ -74,7 +75,7 @@ class Proposal:
             self._answer(result, error)
 
 
-class Server(Elections, Founding, Receiver, Reads, Purge):
+class Server(Elections, Founding, Receiver, Reads, Purge, LostFiles):
     """The protocol, driven by `receive`, `propose`, `barrier` and `step`; it never blocks."""
 
     def __init__(

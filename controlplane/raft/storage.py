@@ -131,7 +131,7 @@ class Storage:
         )
 
     def has_lost_log_file(self) -> bool:
-        """Whether one was removed or emptied meanwhile; called by the thread for snapshots."""
+        """Whether one was removed, replaced or emptied; called by the thread for snapshots."""
         return self._segments.has_lost_file()
 
     def is_shortened(self) -> bool:
@@ -160,9 +160,14 @@ class Storage:
         self._create_identity(identity)
         return identity
 
+    def has_other_identity(self, identity: str) -> bool:
+        """Whether the files of another server have taken the place of ours."""
+        is_ours = not is_gone(self._disk, IDENTITY, f"orb-raft 1 {identity}".encode())
+        return not is_ours and not is_gone(self._disk, IDENTITY, b"orb-raft")
+
     def keep_identity(self, identity: str) -> None:
-        """Create its file again if another program has removed or emptied it. Call this after
-        `mark_committed`, which exposes a log that is gone too. Raises OSError."""
+        """Create its file again if another program has removed or emptied it. Call this if the
+        log is complete, or after `mark_committed`, which exposes its loss. Raises OSError."""
         if is_gone(self._disk, IDENTITY, b"orb-raft"):
             self._create_identity(identity)
 

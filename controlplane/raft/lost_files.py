@@ -1,0 +1,44 @@
+"""Stores the data of deleted files again when a server stops, because only its memory has it."""
+
+from controlplane.raft.membership import Membership
+from controlplane.raft.segments import Entry, HardState, Reset
+from controlplane.raft.storage import FIRST_INDEX
+from orb.errors import StorageDamaged
+from orb.logs import Logger
+
+log = Logger("storage")
+
+
+class LostFiles(Membership):
+    """The part of a server that leaves a complete folder behind."""
+
+    def store_lost_files(self) -> None:
+        """Check the files, and replace them if one is lost. It blocks, and the threads for the disk
+        must have ended."""
+        storage = self.storage
+        try:
+            if storage.has_other_identity(self.identity):
+                return
+            if storage.has_lost_log_file() or storage.snapshots.has_lost_file():
+                self._store_all()
+                log.warning("a data file was deleted, replaced or emptied: it was stored again")
+            storage.keep_identity(self.identity)
+        except (OSError, StorageDamaged) as error:
+            log.error(  # noqa: TRY400 - the reason is enough
+                "a data file was deleted, replaced or emptied, and cannot be stored again",
+                why=str(error),
+                remedy="put it back; else replace or recover this server: see docs/install.md",
+            )
+
+    def _store_all(self) -> None:
+        """The snapshot comes first: it has most of the data, and the disk may be nearly full."""
+        storage, index = self.storage, self.last_applied
+        term = self.journal.term_at(index) or 0
+        if index > FIRST_INDEX:
+            storage.snapshots.write(index, term, self.config_at(index), self.machine.snapshot())
+            storage.drop_to(index)  # makes room, and no older file can pass for the whole log
+        rows = self.journal.rows(index + 1, self.journal.last_index - index)
+        entries = (Entry(at, its_term, command) for command, at, its_term in rows)
+        storage.begin_file()
+        storage.append([HardState(self.term, self.voted_for), Reset(index, term), *entries])
+        storage.drop_to(index)
