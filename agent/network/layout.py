@@ -240,9 +240,7 @@ def _entrances(table: Table, machine: Machine, taken: Taken) -> Iterator[Entranc
             choices.append(choice)
             if rule.challenge:
                 challenged[rule.host, rule.challenge] = None
-    secure = [
-        choice for choice in choices if any(map(shown.__contains__, _covered_by(choice.host)))
-    ]
+    secure = _over_https(choices, shown)
     others = tuple(sorted(host for host in shown if shown[host] in machine.not_elliptic))
     for entrance in (
         Entrance(ENTRANCE_HTTP, (), _ordered(choices), challenged=tuple(sorted(challenged))),
@@ -251,6 +249,23 @@ def _entrances(table: Table, machine: Machine, taken: Taken) -> Iterator[Entranc
         places = binds[HTTPS_PORT if entrance.is_tls else HTTP_PORT]
         if entrance.choices and places:
             yield replace(entrance, binds=places)
+
+
+def _over_https(choices: Iterable[Choice], shown: Mapping[str, str]) -> Iterator[Choice]:
+    """The choices of hosts with a certificate. Those of a `*` host without one apply only to them:
+    otherwise it would take the requests of hosts that have their own rules, but no TLS."""
+    by_host: dict[str, list[Choice]] = {}
+    for choice in choices:
+        by_host.setdefault(choice.host, []).append(choice)
+    for host, own in by_host.items():
+        _, wildcard = _covered_by(host)
+        if host in shown or wildcard in shown:
+            yield from own
+        if host in shown and wildcard not in shown:
+            paths = tuple(f"{one.path.rstrip('/')}/" for one in own)
+            for one in by_host.get(wildcard, ()):
+                if not f"{one.path}/".startswith(paths):  # any rule of the host itself wins
+                    yield replace(one, host=host)
 
 
 def _shown(table: Table, machine: Machine) -> Mapping[str, str]:

@@ -273,3 +273,46 @@ def test_tls_from_the_network_of_balancers_counts_as_https_unless_they_say_other
         assert [line.removeprefix(name) for line in said if line.startswith(name)] == [told]
 
     with_bench(tmp_path, story, Balancers(by_header=("127.0.0.0/8",)))
+
+
+def test_a_host_with_a_certificate_reaches_the_same_services_by_https(tmp_path: Path) -> None:
+    """The `*` host has no certificate. Its service answers with 204, the other one with 200."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    wanted = {
+        ("shop.a.example", "/"): 204,
+        ("shop.a.example", "/apis"): 204,
+        ("shop.a.example", "/api"): 200,
+        ("shop.a.example", "/api/old"): 200,
+        ("plain.a.example", "/"): 404,
+    }
+
+    async def no_content(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.read(10_000)
+        writer.write(b"HTTP/1.1 204 No Content\r\n\r\n")
+
+    async def status_of(host: str, path: str) -> int:
+        reader, writer = await asyncio.open_connection(ADDRESS, 443, ssl=context)
+        writer.write(f"GET {path} HTTP/1.1\r\nHost: {host}\r\n\r\n".encode())
+        line = await reader.readline()
+        writer.transport.abort()
+        return int(line.split()[1])
+
+    async def story(bench: Bench) -> None:
+        digest = a_certificate(tmp_path)
+        named = [
+            Rule(host="shop.a.example", path="/api", target=80, certificate=digest),
+            Rule(host="plain.a.example", target=80),
+        ]
+        others = [Rule(host="*.a.example", path=path, target=80) for path in ("/", "/api/old")]
+        async with await start_server(no_content, HERE, 0) as server:
+            target = a_target(2, server.sockets[0].getsockname()[1], address=HERE)
+            table = a_table(
+                a_route("api", a_target(1, bench.target, address=HERE), rules=named),
+                a_route("web", target, rules=others, place=3),
+            )
+            machine = Machine(addresses=(ADDRESS,), certificates=frozenset({digest}))
+            await bench.proxy.put(layout_of(table, machine))
+            assert {place: await status_of(*place) for place in wanted} == wanted
+
+    with_bench(tmp_path, story)
