@@ -74,6 +74,21 @@ def is_self_issued(certificate: "x509.Certificate") -> bool:
         return False
 
 
+def lacks_issuer(chain: "list[x509.Certificate]") -> bool:
+    """Whether the first certificate has a link to that of its issuer, which is not in the chain.
+    Without such a link, the issuer may be a private root, which needs no place there."""
+    from cryptography import x509
+    from cryptography.x509.oid import AuthorityInformationAccessOID
+
+    try:
+        links = chain[0].extensions.get_extension_for_class(x509.AuthorityInformationAccess).value
+        subjects = [one.subject for one in chain]
+    except (x509.ExtensionNotFound, ValueError, TypeError):  # see `is_self_issued`
+        return False
+    has_link = any(one.access_method == AuthorityInformationAccessOID.CA_ISSUERS for one in links)
+    return has_link and chain[0].issuer not in subjects
+
+
 def rare_key(key: object) -> str:
     """The kind of a public key with which the handshakes of common clients fail; else empty."""
     from cryptography.hazmat.primitives.asymmetric import ec, ed448

@@ -56,6 +56,8 @@ class Chain:
     rare_key: str = ""
     """The kind of its key, if clients do not support that. Only `read` sets this and the next."""
     is_for_servers: bool = True
+    lacks_issuer: bool = False
+    """Whether an intermediate certificate seems to be missing. Only `read_certificate` sets it."""
 
     def covers(self, host: str) -> bool:
         """Whether it is valid for the host; `*.example.com` covers all names one level below."""
@@ -95,7 +97,8 @@ def read(pem: bytes) -> Chain:
 
 def read_certificate(pem: bytes) -> Chain:
     """Parse a chain without its key. Raises InvalidInput."""
-    return _chain(_certificates(pem)[0])
+    certificates = _certificates(pem)
+    return replace(_chain(certificates[0]), lacks_issuer=fields.lacks_issuer(certificates))
 
 
 def trust(pem: bytes) -> Trust:

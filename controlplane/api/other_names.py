@@ -1,4 +1,4 @@
-"""Certificates in secrets that are for other names than their hosts.
+"""Certificates in secrets that are for other names than their hosts, or lack their chain.
 
 A secret applies to all paths of its host at once. A CDN may expect another name, so that is only a
 warning, unless it would take a public certificate from the site of another app.
@@ -23,22 +23,23 @@ from orb.traffic import TLS_AUTO, TLS_OFF, Ingress
 Contents = Mapping[str, bytes]
 """The contents of an app's secrets, by their names in the app."""
 _Rules = list[tuple[ServiceKey, Ingress]]
+_Uses = list[tuple[str, str, pem.Chain]]
 
 
 def notes_on_other_names(state: State, app: AppKey) -> tuple[str, ...]:
-    """A warning for each host that a secret of the app does not cover, after a release."""
+    """A warning for each uncovered host and each incomplete chain of the app, after a release."""
     if (now := releases.current(state, app)) is None:
         return ()
     contents = {one.name: state.blobs.get(one.digest, b"") for one in now.spec.secrets}
-    return tuple(
-        f"warning: {_words(secret, host)}. Name another secret with `tls`"
-        for secret, host in _uncovered(now.spec, contents)
-    )
+    uses = _uses(now.spec, contents)
+    notes = [f"{_words(*one)}. Name another secret with `tls`" for one in _uncovered(uses)]
+    notes += map(_words_of_chain, _incomplete(uses))
+    return tuple(f"warning: {note}" for note in notes)
 
 
 def warnings_of_other_names(state: State, command: SetSecret) -> Iterator[str]:
-    """A warning for each host that the new content of a stored secret does not cover. Raises
-    Conflict like `check_other_sites`."""
+    """The same warnings for the new content of a stored secret. Raises Conflict like
+    `check_other_sites`."""
     stored = state.secrets.get((command.environment, command.name))
     is_new = stored is None or stored.digest != digest_of(command.content)
     for key, app in state.apps.items():
@@ -49,14 +50,17 @@ def warnings_of_other_names(state: State, command: SetSecret) -> Iterator[str]:
         contents = dict.fromkeys(names, command.content)
         if is_new:  # else a retry, which must reach the remaining apps
             check_other_sites(state, key, spec, contents)
-        for _, host in _uncovered(spec, contents):
+        uses = _uses(spec, contents)
+        for _, host in _uncovered(uses):
             yield f"warning: {key.app}: {_words(command.name, host)}"
+        if _incomplete(uses):
+            yield f"warning: {key.app}: {_words_of_chain(command.name)}"
 
 
 def check_other_sites(state: State, app: AppKey, spec: AppSpec, contents: Contents) -> None:
     """Raises Conflict if a secret for other names would replace a public certificate of a host at
     which another app has a shorter path. That app can still choose such a secret."""
-    for secret, host in _uncovered(spec, contents):
+    for secret, host in _uncovered(_uses(spec, contents)):
         keys = [key for key in state.hosted.get(host, ()) if key.owner != app]
         others = _with_tls(host, {key: state.services[key].spec.ingress for key in keys})
         if not others:
@@ -91,8 +95,8 @@ def _has_public_certificate(state: State, site: Ingress) -> bool:
     return pem.trust(content) != pem.NO_TRUST and pem.read_certificate(content).covers(site.host)
 
 
-def _uncovered(spec: AppSpec, contents: Contents) -> list[tuple[str, str]]:
-    """The secrets among *contents* that rules name, each with a host that it does not cover."""
+def _uses(spec: AppSpec, contents: Contents) -> _Uses:
+    """The secrets among *contents* that rules name, each with a host and its chain."""
     rules = (one for service in spec.services for one in service.ingress) if contents else ()
     named = dict.fromkeys(
         (one.tls, one.host) for one in rules if one.tls not in {TLS_AUTO, TLS_OFF}
@@ -101,9 +105,22 @@ def _uncovered(spec: AppSpec, contents: Contents) -> list[tuple[str, str]]:
     for name in contents.keys() & {name for name, _ in named}:
         with suppress(InvalidInput):  # other checks and `status` report that
             chains[name] = pem.read_certificate(contents[name])
-    return [
-        (name, host) for name, host in named if name in chains and not chains[name].covers(host)
-    ]
+    return [(name, host, chains[name]) for name, host in named if name in chains]
+
+
+def _uncovered(uses: _Uses) -> list[tuple[str, str]]:
+    return [(secret, host) for secret, host, chain in uses if not chain.covers(host)]
+
+
+def _incomplete(uses: _Uses) -> list[str]:
+    return sorted({secret for secret, _, chain in uses if chain.lacks_issuer})
+
+
+def _words_of_chain(secret: str) -> str:
+    return (
+        f"the secret {secret} lacks the certificate of its issuer: clients such as curl reject a "
+        "chain without its intermediate certificate. Use `cat fullchain.pem privkey.pem`"
+    )
 
 
 def _words(secret: str, host: str) -> str:
