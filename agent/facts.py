@@ -123,8 +123,13 @@ class MachineFacts:
         folders = await self._written_folders()
         is_read_only = await asyncio.to_thread(_is_any_read_only, folders)
         is_other_full = await asyncio.to_thread(self._is_other_full)
-        is_full = is_read_only or is_other_full or any(map(lacks_room, folders))
-        return replace(await self._with(answer), disk_full=is_full, disk_read_only=is_read_only)
+        is_full = is_read_only or any(map(lacks_room, folders))
+        return replace(
+            await self._with(answer),
+            disk_full=is_full or is_other_full,
+            disk_read_only=is_read_only,
+            only_other_disk_full=is_other_full and not is_full,
+        )
 
     async def _written_folders(self) -> tuple[Path, ...]:
         """The folders that a new container and its configs are written to."""

@@ -246,6 +246,8 @@ class NodeFacts:
     """The names of volumes with data that others have created, such as Compose; sorted."""
     ips: tuple[str, ...] = ()
     """The IP addresses from which the machine may connect to other nodes, at most IPS_MAX."""
+    only_other_disk_full: bool = False
+    """The disks of containers and agent are not the reason for *disk_full*."""
 
     @property
     def disk_fault(self) -> str:

@@ -355,7 +355,8 @@ def _of_nodes(look: Look) -> Iterator[str]:
         usage = look.usage.get(node.name)
         if usage is not None and usage.trouble and node.status is NodeStatus.READY:
             yield f"node {node.name}: {usage.trouble}"
-        if node.facts.disk_full and node.status is NodeStatus.READY:
+        is_named = node.facts.only_other_disk_full and usage is not None and usage.trouble
+        if node.facts.disk_full and not is_named and node.status is NodeStatus.READY:
             fault = (
                 "read-only; `dmesg` may say why: repair it, and mount it writable"
                 if node.facts.disk_read_only

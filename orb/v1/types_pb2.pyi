@@ -1075,7 +1075,7 @@ class Report(_message.Message):
     def __init__(self, task: _Optional[int] = ..., state: _Optional[_Union[TaskState, str]] = ..., ready: _Optional[bool] = ..., message: _Optional[str] = ..., exit_code: _Optional[int] = ..., oom_killed: _Optional[bool] = ..., image_missing: _Optional[bool] = ..., container_id: _Optional[str] = ..., image_id: _Optional[str] = ..., ports: _Optional[_Iterable[_Union[BoundPort, _Mapping]]] = ..., started_at: _Optional[int] = ..., finished_at: _Optional[int] = ..., path_missing: _Optional[bool] = ..., unseen: _Optional[bool] = ..., keeps: _Optional[_Union[Words, _Mapping]] = ..., unhealthy: _Optional[bool] = ..., has_paths: _Optional[bool] = ..., gone: _Optional[bool] = ..., told_to_stop: _Optional[bool] = ..., made_paths: _Optional[_Iterable[str]] = ..., missing_paths: _Optional[_Iterable[str]] = ..., found_paths: _Optional[_Iterable[str]] = ..., starts_empty: _Optional[bool] = ..., ports_unused: _Optional[bool] = ...) -> None: ...
 
 class NodeFacts(_message.Message):
-    __slots__ = ("name", "address", "os", "arch", "capacity", "disk_bytes", "labels", "runtime", "runtime_version", "agent_version", "kernel", "volumes", "trouble", "proxy", "machine", "can_hold", "blocks", "routed", "disk_full", "container_network", "disk_read_only", "outside_volumes", "ips")
+    __slots__ = ("name", "address", "os", "arch", "capacity", "disk_bytes", "labels", "runtime", "runtime_version", "agent_version", "kernel", "volumes", "trouble", "proxy", "machine", "can_hold", "blocks", "routed", "disk_full", "container_network", "disk_read_only", "outside_volumes", "ips", "only_other_disk_full")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -1106,6 +1106,7 @@ class NodeFacts(_message.Message):
     DISK_READ_ONLY_FIELD_NUMBER: _ClassVar[int]
     OUTSIDE_VOLUMES_FIELD_NUMBER: _ClassVar[int]
     IPS_FIELD_NUMBER: _ClassVar[int]
+    ONLY_OTHER_DISK_FULL_FIELD_NUMBER: _ClassVar[int]
     name: str
     address: str
     os: str
@@ -1129,7 +1130,8 @@ class NodeFacts(_message.Message):
     disk_read_only: bool
     outside_volumes: _containers.RepeatedScalarFieldContainer[str]
     ips: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, name: _Optional[str] = ..., address: _Optional[str] = ..., os: _Optional[str] = ..., arch: _Optional[str] = ..., capacity: _Optional[_Union[Resources, _Mapping]] = ..., disk_bytes: _Optional[int] = ..., labels: _Optional[_Mapping[str, str]] = ..., runtime: _Optional[str] = ..., runtime_version: _Optional[str] = ..., agent_version: _Optional[str] = ..., kernel: _Optional[str] = ..., volumes: _Optional[_Iterable[str]] = ..., trouble: _Optional[str] = ..., proxy: _Optional[str] = ..., machine: _Optional[str] = ..., can_hold: _Optional[bool] = ..., blocks: _Optional[int] = ..., routed: _Optional[_Iterable[str]] = ..., disk_full: _Optional[bool] = ..., container_network: _Optional[str] = ..., disk_read_only: _Optional[bool] = ..., outside_volumes: _Optional[_Iterable[str]] = ..., ips: _Optional[_Iterable[str]] = ...) -> None: ...
+    only_other_disk_full: bool
+    def __init__(self, name: _Optional[str] = ..., address: _Optional[str] = ..., os: _Optional[str] = ..., arch: _Optional[str] = ..., capacity: _Optional[_Union[Resources, _Mapping]] = ..., disk_bytes: _Optional[int] = ..., labels: _Optional[_Mapping[str, str]] = ..., runtime: _Optional[str] = ..., runtime_version: _Optional[str] = ..., agent_version: _Optional[str] = ..., kernel: _Optional[str] = ..., volumes: _Optional[_Iterable[str]] = ..., trouble: _Optional[str] = ..., proxy: _Optional[str] = ..., machine: _Optional[str] = ..., can_hold: _Optional[bool] = ..., blocks: _Optional[int] = ..., routed: _Optional[_Iterable[str]] = ..., disk_full: _Optional[bool] = ..., container_network: _Optional[str] = ..., disk_read_only: _Optional[bool] = ..., outside_volumes: _Optional[_Iterable[str]] = ..., ips: _Optional[_Iterable[str]] = ..., only_other_disk_full: _Optional[bool] = ...) -> None: ...
 
 class Target(_message.Message):
     __slots__ = ("task", "number", "revision", "node", "ports", "weight", "proxy_protocol", "http2")

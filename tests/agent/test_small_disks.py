@@ -115,6 +115,7 @@ def test_a_node_without_room_for_the_secrets_of_a_successor_is_full(
     offer, runtime = Offer(name=NodeName("n1"), address="a"), FakeRuntime(SystemClock())
     facts = MachineFacts(offer, runtime, tmp_path, is_other_full=disks.is_any_full)
 
+    assert asyncio.run(facts.read()).only_other_disk_full == is_full
     before = (asyncio.run(facts.read()).disk_full, disks.trouble)
     file.unlink()
     after = (asyncio.run(facts.read()).disk_full, disks.trouble)

@@ -576,6 +576,17 @@ def test_a_read_only_disk_is_not_called_full() -> None:
     )
 
 
+@pytest.mark.parametrize("is_only_one", [False, True])
+def test_a_full_tmp_does_not_blame_the_disk_of_containers(*, is_only_one: bool) -> None:
+    node = a_node("n1")
+    facts = replace(node.facts, disk_full=True, only_other_disk_full=is_only_one)
+    look = a_look(a_state_with(replace(node, facts=facts)))
+    (generic,) = status(look, ALL).problems  # the leader has no measurement yet
+    look = replace(look, usage={node.name: Usage(trouble="`/tmp` is full")})
+    precise = "node n1: `/tmp` is full"
+    assert status(look, ALL).problems == ((precise,) if is_only_one else (precise, generic))
+
+
 def test_a_full_disk_of_containers_is_a_problem() -> None:
     node = a_node("n1")
     full = replace(node, facts=replace(node.facts, disk_full=True))
