@@ -18,7 +18,7 @@ from typing import Final, NamedTuple
 from cli import engine
 from cli.docker_contexts import program_options
 from cli.image_choice import normal_name
-from cli.image_exclusions import exclude_clusters
+from cli.image_exclusions import check_links, exclude_clusters
 from cli.queries import Failed
 from cli.screen import note
 from orb.combined_specs import needed_by
@@ -222,9 +222,7 @@ def _build_image(
             remedy="install Docker's buildx plugin, or remove the key",
         )
     _check_folder(job)
-    for folder in (job.build.context, *job.build.additional_contexts.values()):
-        if folder.startswith("/"):
-            exclude_clusters(Path(folder), job.build.dockerfile)
+    keep_keys_out(job.build, builder)
     if job.build.pull and (bases := ", ".join(sorted(_bases(job.build)))):
         note(
             f"warning: {where}: {job.service} is built without `pull`, which would take the image "
@@ -312,6 +310,16 @@ def _secret(secret: BuildSecret) -> str:
     fields = io.StringIO()  # the builder reads them as CSV, and a path may contain a comma
     csv.writer(fields, lineterminator="").writerow((f"id={secret.name}", source))
     return fields.getvalue()
+
+
+def keep_keys_out(build: BuildSpec, builder: Builder) -> None:
+    """The ignore file of a Dockerfile applies only to the main context. Raises Failed."""
+    main = (build.context, None if build.dockerfile_inline else build.dockerfile)
+    for folder, dockerfile in (main, *((one, None) for one in build.additional_contexts.values())):
+        if folder.startswith("/"):
+            exclude_clusters(Path(folder), build.dockerfile)
+            if builder is not Builder.OLD:
+                check_links(Path(folder), dockerfile)
 
 
 def _check_folder(job: Job) -> None:

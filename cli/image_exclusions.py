@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from fnmatch import fnmatchcase
 from pathlib import Path, PurePath
-from posixpath import normpath
+from posixpath import normpath, realpath
 from typing import Final
 
 from cli.contexts import all_contexts
@@ -15,6 +15,8 @@ from cli.queries import Failed
 from cli.screen import note
 
 IGNORE_FILE: Final = ".dockerignore"
+_LINKS_MAX: Final = 40
+"""Links in a row that Linux follows."""
 _SPECIAL: Final = re.compile(r"[][\\^(){}|+#!]|^\s|\s$")
 """Characters that some builders strip or give a meaning in a pattern, besides `*` and `?`."""
 
@@ -23,33 +25,55 @@ def exclude_clusters(context: Path, dockerfile: str = "") -> None:
     """Add the local clusters in the folder *context* to its `.dockerignore`, and to that of
     *dockerfile*, which BuildKit reads instead. Raises Failed."""
     root = context.resolve()
-    own = root / f"{dockerfile or 'Dockerfile'}{IGNORE_FILE}"
-    files = [root / IGNORE_FILE, *([own] if own.is_file() else [])]
-    clusters = sorted(set(_clusters_in(root)))
-    for cluster in clusters:
+    for cluster in sorted(set(_clusters_in(root))):
         keys = []
         with suppress(PermissionError):  # then the builder cannot read them either
             keys = [each.relative_to(root) for each in (cluster / "certs").rglob("*.pem")]
-        for file in files:
+        for file in _ignore_files(root, dockerfile):
             _exclude(root, cluster.relative_to(root), keys, file)
-    if clusters and all(map(_leaves_its_folder, files)):
-        note(
-            f"warning: BuildKit ignores {files[0]}, because the link is absolute or leaves its "
-            "folder: `COPY .` puts the keys of the local cluster into the image\n"
-            "  → replace the link with a copy of the file"
+
+
+def check_links(context: Path, dockerfile: str | None = "") -> None:
+    """Raise Failed if BuildKit would not read what `exclude_clusters` has written. *dockerfile* is
+    None if its ignore file does not apply."""
+    root = context.resolve()
+    if not any(_clusters_in(root)):
+        return
+    files = _ignore_files(root, dockerfile)
+    file = next((each for each in reversed(files) if _for_buildkit(each).is_file()), files[0])
+    if _for_buildkit(file) not in {each.resolve() for each in files}:
+        raise Failed(
+            f"BuildKit ignores {file}, because the link is absolute or leaves its folder: "
+            "`COPY .` would put the keys of the local cluster into the image",
+            remedy="replace the link with a copy of the file",
         )
 
 
-def _leaves_its_folder(file: Path) -> bool:
-    """Whether it is a link that BuildKit cannot follow, because it sees only that folder."""
-    if not file.is_symlink():
-        return False
-    first = PurePath(normpath(file.readlink())).parts[:1]
-    return first in {("/",), ("..",)} or not file.resolve().is_relative_to(file.parent.resolve())
+def _ignore_files(root: Path, dockerfile: str | None) -> list[Path]:
+    own = root / f"{dockerfile or 'Dockerfile'}{IGNORE_FILE}"
+    return [root / IGNORE_FILE, *([own] if dockerfile is not None and own.is_file() else [])]
+
+
+def _for_buildkit(file: Path) -> Path:
+    """Where links lead for BuildKit, which takes the folder of *file* for `/`."""
+    at = top = file.parent.resolve()
+    left, links = [file.name], 0
+    while left and links <= _LINKS_MAX:
+        part = left.pop(0)
+        if part.startswith("/"):
+            at = top
+        elif part == "..":
+            at = top if at == top else at.parent
+        elif (at / part).is_symlink():
+            left, links = [*(at / part).readlink().parts, *left], links + 1
+        else:
+            at /= part
+    return at
 
 
 def _clusters_in(root: Path) -> Iterator[Path]:
-    known = (each.certificates.resolve().parents for each in all_contexts())
+    # `resolve` fails at a loop of links.
+    known = (Path(realpath(each.certificates)).parents for each in all_contexts())
     folders = [root / DEFAULT_DIRECTORY, *(above[2] for above in known if len(above) > 2)]
     for folder in folders:
         if folder != root and folder.is_relative_to(root) and holds_local_cluster(folder):

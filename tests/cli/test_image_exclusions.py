@@ -1,13 +1,18 @@
 """Images contain no files of local clusters, such as their private keys."""
 
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
 
+from cli.build import Builder, keep_keys_out
+from cli.contexts import Context, save
 from cli.devcluster import prepare
 from cli.devplan import Plan, new_nodes, new_servers
-from cli.image_exclusions import exclude_clusters
+from cli.image_exclusions import check_links, exclude_clusters
 from cli.queries import Failed
+from orb.manifest.build_spec import BuildSpec
+from orb.manifest.diagnostics import Place
 
 
 def start_in(directory: Path) -> None:
@@ -88,30 +93,79 @@ def test_a_pattern_that_would_exclude_files_of_the_project_is_refused(home: Path
 
 
 @pytest.mark.parametrize(
-    ("target", "has_own", "warns"),
+    ("target", "has_own", "is_refused"),
     [
         ("../shared", False, True),
         ("../project/shared", False, True),
         ("{project}/shared", False, True),
         ("second-link", False, True),
+        ("absolute/shared", False, True),
         ("shared", False, False),
+        (".orb/../shared", False, False),
         ("../shared", True, False),
     ],
 )
-def test_a_link_that_buildkit_does_not_follow_gets_a_warning(
-    home: Path, capsys: pytest.CaptureFixture[str], target: str, *, has_own: bool, warns: bool
+def test_a_link_that_buildkit_does_not_follow_is_refused(
+    home: Path, target: str, *, has_own: bool, is_refused: bool
 ) -> None:
     project = home / "project"
     start_in(project / ".orb/dev")
+    (project / "absolute").symlink_to(project)
     (project / "second-link").symlink_to("../shared")
     file = project / ".dockerignore"
     file.symlink_to(target.format(project=project))
     for each in (file, project / "Dockerfile.dockerignore")[: 1 + has_own]:
         each.write_text(".orb\n")
     exclude_clusters(project)
-    warning = (
-        f"warning: BuildKit ignores {file}, because the link is absolute or leaves its folder: "
-        "`COPY .` puts the keys of the local cluster into the image\n"
-        "  → replace the link with a copy of the file\n"
+    said = (
+        f"BuildKit ignores {file}, because the link is absolute or leaves its folder: "
+        "`COPY .` would put the keys of the local cluster into the image"
     )
-    assert capsys.readouterr().err == warning * warns
+    assert refusal(project, "") == said * is_refused
+    assert refusal(project, None) == said * (is_refused or has_own)
+
+
+def refusal(project: Path, dockerfile: str | None) -> str:
+    try:
+        check_links(project, dockerfile)
+    except Failed as error:
+        return error.message
+    return ""
+
+
+def test_the_link_of_a_dockerfile_is_refused_only_if_buildkit_finds_another_file(home):
+    project = home / "project"
+    start_in(project / ".orb/dev")
+    (project / "web").mkdir()
+    (project / "web/Dockerfile.dockerignore").symlink_to("../.dockerignore")
+    exclude_clusters(project, "web/Dockerfile")
+    assert refusal(project, "web/Dockerfile") == ""
+    (project / "web/.dockerignore").write_text("*.log")
+    assert refusal(project, "web/Dockerfile").startswith(f"BuildKit ignores {project}/web/Docker")
+
+
+@pytest.mark.parametrize("builder", Builder)
+@pytest.mark.parametrize("use", ["main", "inline", "additional"])
+def test_the_ignore_file_of_a_dockerfile_protects_only_its_own_build(home, builder, use):
+    project = home / "project"
+    start_in(project / ".orb/dev")
+    (project / ".dockerignore").symlink_to("../shared")
+    (project / "Dockerfile.dockerignore").touch()
+    build = BuildSpec(
+        place=Place("compose.yaml"),
+        context=str(project / "web" if use == "additional" else project),
+        dockerfile_inline="FROM scratch" * (use == "inline"),
+        additional_contexts={"all": str(project)} if use == "additional" else {},
+    )
+    is_safe = builder is Builder.OLD or use == "main"
+    with nullcontext() if is_safe else pytest.raises(Failed, match="BuildKit ignores"):
+        keep_keys_out(build, builder)
+
+
+def test_another_context_behind_a_loop_of_links_stops_no_build(home: Path) -> None:
+    project = home / "project"
+    start_in(project / ".orb/dev")
+    (home / "loop").symlink_to("loop")
+    save(Context(name="old", servers=("127.0.0.1:1",), certificates=home / "loop"))
+    exclude_clusters(project)
+    assert (project / ".dockerignore").read_text() == ".orb/dev\n"
