@@ -126,6 +126,9 @@ def status(outer: Path | None, *, directory: Path | None, output: str) -> None:
     else:
         print_document(document, output)
     if not document["running"]:
+        from cli.devcluster import check_not_halted
+
+        check_not_halted(plan)
         sys.exit(1)
 
 
@@ -167,11 +170,13 @@ def _start(plan: "Plan", *, detach: bool, is_running: bool) -> None:
 
     from cli import devcluster
     from cli.dev_logs import follow_logs
+    from cli.halted_servers import try_again
 
     check_extra("server", "a cluster on this machine")
     if plan.runtime == "docker":
         check_extra("agent", "a node with the runtime docker")
     note(f"runtime {plan.runtime}: {plan.reason}")
+    try_again(plan)
     try:
         if not is_running:
             devcluster.launch(plan, with_terminal=not detach)

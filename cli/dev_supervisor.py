@@ -18,6 +18,7 @@ from typing import IO, Final
 from cli.contexts import in_toml
 from cli.deleted_cluster import Traces, traces_of
 from cli.devplan import DevNode, DevServer, Plan, claim, load, make_folder, part_of, python_path
+from cli.halted_servers import EXIT_DAMAGED, halt, halted
 from cli.processes import SUPERVISOR, Process, end, process
 from orb.address_blocks import NETWORKS
 from orb.routes import SERVICE_NETWORK
@@ -104,9 +105,16 @@ class Supervisor:
         while True:
             began = asyncio.get_running_loop().time()
             try:
-                ended = how_it_ended(await self._run_once(child))
+                ended = how_it_ended(code := await self._run_once(child))
+                if code == EXIT_DAMAGED:
+                    halt(self._plan, child.name)
             except OSError as error:  # no file, process or memory is free: the others must go on
                 ended = f"did not start: {error}"
+            if child.name in halted(self._plan):
+                say(f"{child.name} {ended} and stays down; `orbctl dev status` shows the remedy")
+                while child.name in halted(self._plan):  # noqa: ASYNC110 - it waits for a file
+                    await asyncio.sleep(BACKOFF_FIRST_S)
+                continue
             if asyncio.get_running_loop().time() - began > STEADY_S:
                 wait = BACKOFF_FIRST_S
             say(f"{child.name} {ended}; starting it again in {wait:g} s")

@@ -20,7 +20,8 @@ from cli.dev_supervisor import END_WITHIN_S
 from cli.devplan import LOOPBACK, DevNode, DevServer, Plan, Runtime
 from cli.docker_contexts import uses_tls
 from cli.formatting import count
-from cli.image_exclusions import exclude_clusters
+from cli.halted_servers import halted
+from cli.image_exclusions import check_links, exclude_clusters
 from cli.processes import SUPERVISOR, Process, Running, end, running_in
 from cli.queries import Failed
 from cli.screen import note
@@ -138,6 +139,7 @@ def prepare(plan: Plan) -> None:
     if context.folder and (context.folder / "Dockerfile").is_file():
         try:
             exclude_clusters(context.folder)
+            check_links(context.folder)
         except Failed as error:  # the cluster works; `apply --build` refuses
             note(f"warning: {error.message}: {error.remedy}")
     if not current_name():
@@ -197,6 +199,7 @@ async def until_healthy(plan: Plan, tell: Tell) -> StatusView:
                 told = state
             if view is not None and _is_healthy(plan, view):
                 return view
+            check_not_halted(plan)
             broken = _failing_process(plan)
             if broken or time.monotonic() > deadline:
                 raise _not_healthy(plan, broken)
@@ -364,13 +367,24 @@ def _failing_process(plan: Plan) -> str:
     return next(often, "")
 
 
+def check_not_halted(plan: Plan) -> None:
+    """Raises Conflict if a server stays down. Its log ends with the cause and the remedy."""
+    if told := [f"{name} stays down; {_end_of_log(plan, name, 3)}" for name in halted(plan)]:
+        raise Conflict(
+            "\n".join(told),
+            remedy="fix the cause and run `orbctl dev` again, or delete the cluster with "
+            "`orbctl dev stop --wipe`",
+        )
+
+
+def _end_of_log(plan: Plan, name: str, lines: int) -> str:
+    return "\n  | ".join(["the last lines of its log:", *tail(plan.logs / f"{name}.log", lines)])
+
+
 def _not_healthy(plan: Plan, broken: str) -> Conflict | Unavailable:
     if broken:
-        lines = [
-            f"  | {line}" for line in tail(plan.logs / f"{broken}.log", LOG_LINES_OF_A_FAILURE)
-        ]
         return Conflict(
-            "\n".join([f"{broken} fails repeatedly; the last lines of its log:", *lines]),
+            f"{broken} fails repeatedly; {_end_of_log(plan, broken, LOG_LINES_OF_A_FAILURE)}",
             remedy="fix the cause, or delete the cluster with `orbctl dev stop --wipe`",
         )
     return Unavailable(
