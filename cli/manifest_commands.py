@@ -74,6 +74,11 @@ def new(
     """
     from orb.manifest.files import manifest_in
 
+    if target == Path("-"):
+        raise InvalidInput(
+            "a new manifest cannot go to standard output: its meaning depends on its folder",
+            remedy="name a file with -f",
+        )
     if source is None:
         path = target or FRESH
         _may_write(path, yes=yes)

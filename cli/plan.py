@@ -221,6 +221,11 @@ def _place(word: str) -> Path:
     from cli.planfile import is_plan
 
     path = Path(word)
+    if word == "-":
+        raise InvalidInput(
+            "a saved plan cannot go to standard output: it may contain secrets",
+            remedy="save it with `-o my.plan`, or print the changes with `-o json`",
+        )
     if word in FORMATS:
         raise InvalidInput(
             f"a plan has no output format {word!r}",
