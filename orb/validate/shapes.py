@@ -131,7 +131,13 @@ def is_text(text: str) -> bool:
 
 def path_findings(path: str, steps: Steps) -> Iterator[Finding]:
     """What is wrong with an absolute path."""
-    if not path.startswith("/") or "\0" in path or not is_text(path):
+    if not is_text(path):
+        name = next(part for part in path.split("/") if not is_text(part))
+        what = f"the name {name[:80]!r} in this path is not UTF-8 text"
+        yield Finding(steps, what, "Rename the file or folder.")
+    elif "\0" in path:
+        yield from text_findings(path, steps)
+    elif not path.startswith("/"):
         yield Finding(steps, f"{path[:80]!r} is not an absolute path", "Start it with `/`.")
     elif len(path.encode()) > PATH_BYTES_MAX:
         yield Finding(steps, f"a path has at most {PATH_BYTES_MAX} bytes")

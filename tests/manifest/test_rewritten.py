@@ -225,10 +225,10 @@ def test_a_tilde_is_the_home_of_who_runs_it(tmp_path: Path, source: str, path: s
     assert [mount.source for mount in found.app.services[0].task.container.mounts] == [path]
 
 
-@pytest.mark.parametrize("name", ["a\\0b", "\\ud800"])
-def test_a_path_that_no_machine_has_is_told(tmp_path: Path, name: str) -> None:
+@pytest.mark.parametrize(("name", "why"), [("a\\0b", "zero character"), ("\\ud800", "not UTF-8")])
+def test_a_path_that_no_machine_has_is_told(tmp_path: Path, name: str, why: str) -> None:
     text = f'services: {{web: {{image: i, volumes: ["./{name}:/x"]}}}}'
-    assert "is not an absolute path" in refusal(tmp_path, text)
+    assert why in refusal(tmp_path, text)
 
 
 @pytest.mark.parametrize(
