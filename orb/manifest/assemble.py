@@ -345,7 +345,7 @@ def _with_directives(merged: Node, own: Node) -> Node:
     for key, entry in own.entries.items():
         found = entries.get(key, entry)
         entries[key] = Entry(found.key_place, _with_directives(found.node, entry.node))
-    return replace(merged, entries=entries, directive=own.directive)
+    return replace(merged, entries=entries, directive=own.directive, lost=own.lost)
 
 
 def services_in(root: Node | None) -> Mapping[str, Entry]:

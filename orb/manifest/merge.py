@@ -6,12 +6,12 @@ volumes, configs and secrets are merged by their unique part. `!reset` removes a
 replaces it.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Hashable, Mapping
 from dataclasses import replace
 from typing import Final
 
 from orb.contents import FileKind
-from orb.manifest import dual_stack, identities
+from orb.manifest import dual_stack, identities, lost_tags
 from orb.manifest.diagnostics import Place, Problems
 from orb.manifest.nodes import (
     Directive,
@@ -39,7 +39,32 @@ def merge(base: Node, over: Node, where: Where, problems: Problems) -> Node:
     """*base* overridden by *over*; if the types do not match, report that and keep *base*."""
     if over.directive is Directive.OVERRIDE or base.directive is Directive.RESET:
         return over
+    if isinstance(over, MapNode) and over.lost:
+        cleared = _cleared(base, lost_tags.as_resets(over.lost), where)
+        if _outcome(base, over, where) != _outcome(cleared, over, where):
+            lost_tags.refuse(over.lost, where, problems)
     return (rule_for(where) or _by_form)(base, over, where, problems)
+
+
+def _cleared(base: Node, resets: Node, where: Where) -> Node:
+    if resets.directive is Directive.RESET:
+        return resets
+    if rule_for(where) in {_as_names, _build, _depends_on}:  # Compose has made them maps
+        base = merge(base, MapNode(base.place), where, Problems())
+    if not isinstance(base, MapNode):
+        return base
+    entries = dict(base.entries)
+    for key, place, inner in pairs(resets):
+        if key in entries:
+            entries[key] = Entry(place, _cleared(entries[key].node, inner, (*where, key)))
+    return replace(base, entries=entries)
+
+
+def _outcome(base: Node, over: Node, where: Where) -> Hashable:
+    """The meaning of the merged tree. A second merge gives new values their merged notation."""
+    over = lost_tags.without_lost_tags(over)
+    plain = without_directives(merge(merge(base, over, where, Problems()), over, where, Problems()))
+    return plain and meaning(plain)
 
 
 def _by_form(base: Node, over: Node, where: Where, problems: Problems) -> Node:

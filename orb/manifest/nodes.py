@@ -40,12 +40,21 @@ class Entry:
 
 
 @dataclass(frozen=True, slots=True)
+class LostTags:
+    """The tags of an anchor that the `<<` at *place* has not copied, by their paths in its map."""
+
+    place: Place
+    paths: frozenset[tuple[str, ...]]
+
+
+@dataclass(frozen=True, slots=True)
 class MapNode:
     """Keys and values in their original order."""
 
     place: Place
     entries: Mapping[str, Entry] = field(default_factory=dict)
     directive: Directive = Directive.NONE
+    lost: LostTags | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -49,7 +49,8 @@ def expand(root: MapNode, name: str, problems: Problems) -> MapNode:
     _port(service, problems)
     if "volumes" in service and "volumes" not in top:
         top["volumes"] = _declared(service["volumes"])
-    services = MapNode(root.place, {name: Entry(root.place, MapNode(root.place, service))})
+    only = MapNode(root.place, service, lost=root.lost)
+    services = MapNode(root.place, {name: Entry(root.place, only)})
     return MapNode(root.place, {**top, "services": Entry(root.place, services)})
 
 
@@ -70,7 +71,8 @@ def _replicas(service: dict[str, Entry], problems: Problems) -> None:
             return
         message = "`replicas` and `deploy.replicas` mean the same"
         problems.error(replicas.key_place, message, "Keep one of them.")
-    node = MapNode(replicas.key_place, {**inside, "replicas": replicas}, directive)
+    lost = deploy.lost if isinstance(deploy, MapNode) else None
+    node = MapNode(replicas.key_place, {**inside, "replicas": replicas}, directive, lost)
     service["deploy"] = Entry(replicas.key_place, node)
 
 

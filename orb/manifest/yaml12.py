@@ -18,7 +18,17 @@ from typing import Final
 import yaml
 
 from orb.manifest.diagnostics import Place, Problems, excerpt
-from orb.manifest.nodes import Directive, Entry, ListNode, MapNode, Node, Scalar, ScalarValue
+from orb.manifest.lost_tags import lost_tags
+from orb.manifest.nodes import (
+    Directive,
+    Entry,
+    ListNode,
+    MapNode,
+    Node,
+    Scalar,
+    ScalarValue,
+    meaning,
+)
 from orb.manifest.yaml_errors import fault_of
 
 DEPTH_MAX: Final = 64
@@ -44,12 +54,6 @@ _WORDS: Final[dict[str, ScalarValue]] = {
 _DIRECTIVES: Final = {"!reset": Directive.RESET, "!override": Directive.OVERRIDE}
 _CORE: Final = "tag:yaml.org,2002:"
 _MERGE: Final = f"{_CORE}merge"
-_ADDING_WORDS: Final = frozenset(
-    {"build", "dns", "dns_search", "env_file", "extra_hosts", "label_file", "tmpfs"}
-)
-"""Keys whose single value is merged with that of an earlier file."""
-_REPLACING_LISTS: Final = frozenset({"command", "entrypoint", "test"})
-"""Keys whose list replaces that of an earlier file."""
 
 
 @dataclass(slots=True)
@@ -155,26 +159,6 @@ def _place(file: str, mark: object) -> Place:
     return Place(file, line + 1, column + 1)
 
 
-def _loses_tag(key: str, anchored: Node, own: Node | None) -> bool:
-    """Whether *own*, the value of *key*, keeps earlier values that a tag in the *anchored* node
-    removes."""
-    if own is not None and own.directive is not Directive.NONE:
-        return False
-    if anchored.directive is not Directive.NONE:
-        if isinstance(own, Scalar):
-            return key in _ADDING_WORDS
-        return not (isinstance(own, ListNode) and key in _REPLACING_LISTS)
-    inner = own.entries if isinstance(own, MapNode) else {}
-    return isinstance(anchored, MapNode) and any(
-        _loses_tag(
-            key if key == "extra_hosts" else name,  # each host collects addresses
-            entry.node,
-            inner[name].node if name in inner else None,
-        )
-        for name, entry in anchored.entries.items()
-    )
-
-
 @dataclass(slots=True)
 class _Composer:
     """Builds the tree from events, and counts the values, including those that aliases repeat."""
@@ -219,9 +203,9 @@ class _Composer:
             while not isinstance(inner := next(self.events), yaml.SequenceEndEvent):
                 items.append(self._node(inner, depth + 1))
             return ListNode(place, tuple(items), directive)
-        return MapNode(place, self._entries(depth, directive), directive)
+        return self._map(place, depth, directive)
 
-    def _entries(self, depth: int, directive: Directive) -> dict[str, Entry]:
+    def _map(self, place: Place, depth: int, directive: Directive) -> MapNode:
         entries: dict[str, Entry] = {}
         merged: Entry | None = None
         while not isinstance(event := next(self.events), yaml.MappingEndEvent):
@@ -237,29 +221,10 @@ class _Composer:
                 merged = Entry(key.place, value)
             else:
                 entries[name] = Entry(key.place, value)
+        lost = lost_tags(entries, merged) if merged else None
         if merged is not None:
-            if directive is Directive.NONE:
-                self._warn_of_lost_tags(entries, merged)
             self._merge(entries, merged.node)
-        return entries
-
-    def _warn_of_lost_tags(self, entries: dict[str, Entry], merged: Entry) -> None:
-        """Compose applies all tags of a single anchor. Doing so would take mounts from running
-        apps."""
-        if not isinstance(source := merged.node, MapNode):
-            return
-        places = [merged.key_place] if source.directive is not Directive.NONE else []
-        places += [
-            own.key_place
-            for name, own in entries.items()
-            if name in source.entries and _loses_tag(name, source.entries[name].node, own.node)
-        ]
-        message = (
-            "unlike in Compose, the `!reset` or `!override` of the anchor does not apply here: "
-            "values of earlier files stay"
-        )
-        for place in places:
-            self.problems.warn(place, message, "Repeat the tag here.")
+        return MapNode(place, entries, directive, lost)
 
     def _refuse_duplicate(self, name: str, place: Place, first: Entry | None) -> None:
         where = f", first in line {first.key_place.line}" if first else ""
@@ -273,6 +238,9 @@ class _Composer:
         return None
 
     def _merge(self, entries: dict[str, Entry], merged: Node) -> None:
+        if merged.directive is Directive.RESET and meaning(merged) != ():
+            message = "unlike in Compose, `<<` copies these values although they have `!reset`"
+            self.problems.warn(merged.place, message, "Remove the values or the tag.")
         sources = merged.items if isinstance(merged, ListNode) else (merged,)
         for source in sources:
             if not isinstance(source, MapNode):

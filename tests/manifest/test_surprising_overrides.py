@@ -3,7 +3,7 @@
 import pytest
 
 from orb.manifest import load
-from tests.manifest.loading import loaded, refusal, warnings_of
+from tests.manifest.loading import loaded, refusal
 
 WEB = "services: {web: {image: web, volumes: ['data:/data']}}\n"
 EMPTY = ("null", "{}", "{name: null}")
@@ -42,39 +42,6 @@ def test_a_name_does_not_silently_lose_to_the_old_notation(tmp_path, kind, name)
 def test_clear_overrides_of_the_old_notation_apply(tmp_path, override, name):
     app = loaded(tmp_path, f"{OLD}---\nvolumes: {{data: {override}}}\n").app
     assert [volume.outside_name for volume in app.volumes] == [name]
-
-
-@pytest.mark.parametrize(
-    ("anchor", "web", "column"),
-    [
-        ("{ports: !reset []}", "{<<: *a, ports: ['443:443']}", 17),
-        ("{environment: {DEBUG: !reset null}}", "{<<: *a, environment: {A: b}}", 17),
-        ("!override {A: b}", "{environment: {<<: *a}}", 23),
-        ("{env_file: !reset []}", "{<<: *a, env_file: prod.env}", 17),
-        ("{dns: !override [10.0.0.1]}", "{<<: *a, dns: 10.0.0.2}", 17),
-        ("{build: {args: !reset {}}}", "{<<: *a, build: .}", 17),
-        ("{extra_hosts: {db: !reset null}}", "{<<: *a, extra_hosts: {db: 10.0.0.2}}", 17),
-        ("{environment: {DEBUG: !reset null}}", "{<<: *a, environment: null}", 17),
-        ("{environment: {DEBUG: !reset null}}", "{<<: *a, environment: {DEBUG: ''}}", None),
-        ("{env_file: !reset []}", "{<<: *a, env_file: !override prod.env}", None),
-        ("{command: !override [a]}", "{<<: *a, command: [b]}", None),
-        ("{healthcheck: {test: !reset []}}", "{<<: *a, healthcheck: {test: [CMD, b]}}", None),
-        ("{ports: !reset []}", "{<<: *a, ports: !override ['443:443']}", None),
-        ("{ports: !reset []}", "{<<: *a}", None),
-        ("{ports: !reset []}", "!override {<<: *a, image: web, ports: ['443:443']}", None),
-        ("{ports: !reset []}", "{<<: [*a], ports: ['443:443']}", None),
-        ("{user: !reset null}", "{<<: *a, user: ann}", None),
-        ("!override {A: b}", "{environment: !override {<<: *a}}", None),
-    ],
-)
-def test_a_tag_that_only_compose_takes_from_an_anchor_is_named(tmp_path, anchor, web, column):
-    (tmp_path / "prod.env").touch()
-    text = f"services: {{web: {{image: web}}}}\n---\nx-a: &a {anchor}\nservices:\n  web: {web}\n"
-    said = (
-        f"compose.yaml:5:{column}: warning: unlike in Compose, the `!reset` or `!override` of the "
-        "anchor does not apply here: values of earlier files stay\n  Repeat the tag here."
-    )
-    assert warnings_of(tmp_path, text) == ([said] if column else [])
 
 
 @pytest.mark.parametrize(
