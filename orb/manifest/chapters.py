@@ -70,7 +70,7 @@ DIFFERENCES: Final = (
     "* `links` does not imply `restart: true` of `depends_on`.",
     "* In `x-orb`, an override replaces `steps`, the `command` of `lag`, and the whole rule of",
     "  `ingress` with the same host and path. Other rules of `ingress` stay.",
-    "* An unquoted date or very long number, such as `2001-01-01`, stays as written.",
+    "* Unquoted dates, very long numbers, and numbers such as `0X1F` or `1_0.5` stay as written.",
     "* Values in a `label_file` can use the variables of the shell and of `.env`.",
 )
 BINDS: Final = (
