@@ -74,6 +74,7 @@ def put(state: State, stamp: Stamp, made: Release, spec: ServiceSpec, origin: Or
             replicas.forgive(state, key)
         indexes.put_service(state, service_addresses.settle(state, service, made.spec))
         release_tasks.count_for(state, done, made.number)
+        release_tasks.keep_finished(state, service, old.spec)
         replicas.begin_anew(state, old, service)
     else:
         running = None if restarts else _running_revision(state, key, spec)

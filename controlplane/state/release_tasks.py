@@ -8,7 +8,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from controlplane.state import diffs, externals, indexes
-from controlplane.state.finishing import is_meant_to_end
+from controlplane.state.drafts import changed
+from controlplane.state.finishing import is_meant_to_end, may_still_finish
 from controlplane.state.tables import Service, State, Task
 from orb.ids import AppKey, ServiceKey
 from orb.lifecycle import Desired, TaskState
@@ -55,6 +56,15 @@ def count_for(state: State, tasks: Iterable[Task], revision: int) -> None:
     """Change the revision of completed tasks to a newer one."""
     for task in tasks:
         indexes.move_task(state, task, revision)
+
+
+def keep_finished(state: State, service: Service, before: ServiceSpec) -> None:
+    """Let completed work count for a *service* that may finish without a restart policy. It gets
+    that default when the last service stops waiting for it to complete."""
+    if may_still_finish(service):
+        for task in list(_finished(state, changed(service, spec=before))):
+            if task.state is TaskState.STOPPED and task.exit_code == 0:
+                indexes.put_task(state, changed(task, finished=True))
 
 
 def _finished(state: State, service: Service) -> Iterator[Task]:
