@@ -49,6 +49,8 @@ from orb.ids import AppKey, ServiceKey
 from orb.lifecycle import ReleaseStatus
 from orb.spec import REPLICAS_MAX, AppSpec
 
+NAMES_SHARED_ADDRESSES_RULES: Final = 3
+"""Since these rules, `scale` warns of replicas with the same fixed address."""
 NAMES_SKIPPED_STEPS_RULES: Final = 3
 """Since these rules, scaling to 0 warns if it ends the steps of a canary."""
 
@@ -162,7 +164,22 @@ def scale(state: State, stamp: Stamp, command: ScaleService) -> Answer:
         made = releases.release(state, stamp, key, spec, command.reason)
     lacking = scaling.lacking_sidecars(state, key, counts) if is_changed or told else ()
     skipped = _skipped_steps(state, key, counts) if is_changed or told else ()
-    return replace(made, details=(*made.details, *told, *lacking, *skipped, *early))
+    shared = _shared_addresses(state, key, counts) if is_changed or told else ()
+    return replace(made, details=(*made.details, *told, *lacking, *skipped, *shared, *early))
+
+
+def _shared_addresses(state: State, app: AppKey, scaled: Iterable[str]) -> Iterator[str]:
+    """Warnings about replicas with one fixed address. They can work on different nodes."""
+    for name in scaled if state.rules >= NAMES_SHARED_ADDRESSES_RULES else ():
+        spec = state.services[ServiceKey(*app, name)].spec
+        may_meet = spec.replicas > 1 and spec.task.placement.max_replicas_per_node != 1
+        for endpoint in spec.task.container.networking.endpoints if may_meet else ():
+            if address := endpoint.ipv4_address or endpoint.ipv6_address:
+                yield (
+                    f"warning: all replicas of {name} have the address {address}: a second one on "
+                    "a node fails to start; run one replica, or remove the address and use the "
+                    "name of the service"
+                )
 
 
 def _skipped_steps(state: State, app: AppKey, scaled: Iterable[str]) -> Iterator[str]:
