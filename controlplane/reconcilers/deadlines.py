@@ -20,7 +20,7 @@ from controlplane.reconcilers.recovery_wait import would_wait
 from controlplane.reconcilers.replica_tasks import starts_within_ms
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.updated import watch_ms
-from controlplane.state.last_tasks import has_succeeded
+from controlplane.state.last_tasks import ended_by_itself, has_succeeded
 from controlplane.state.shares import is_in_steps
 from controlplane.state.sidecars import arrivals
 from controlplane.state.tables import Release, Service, Task
@@ -200,8 +200,20 @@ def _last_progress(survey: Survey, service: Service) -> Millis:
     done = (task.since for task in new if has_succeeded(task) or _has_looked(survey, task))
     lost = (task.since for task in tasks if task.state is TaskState.LOST)
     joined = (at for task in new if task.served_since for at in arrivals(survey.state, task))
-    last = max(service.rollout.began_at, service.since, *served, *joined, *done, *lost)
+    worked = _interrupted_at(survey, service, new)
+    last = max(service.rollout.began_at, service.since, *served, *joined, *done, *lost, *worked)
     return max([last, *long_stops(survey, service, last)])
+
+
+def _interrupted_at(survey: Survey, service: Service, tasks: Sequence[Task]) -> Iterator[Millis]:
+    """Until when the *tasks* of a job ran that a drain has stopped, or that were one of a limited
+    number of attempts. Unlimited attempts do not count: only the deadline ends them."""
+    policy = service.spec.restart
+    is_limited = policy.attempts_max > 0 and not policy.window_ms
+    for task in tasks if service.spec.is_job else ():
+        has_run = task.served_since is not None or task.started_at is not None
+        if has_run and (task.drained or (is_limited and ended_by_itself(task))):
+            yield task.since if task.ended else survey.now
 
 
 def _has_looked(survey: Survey, task: Task) -> bool:

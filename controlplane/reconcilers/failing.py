@@ -17,7 +17,7 @@ from controlplane.state import colocation
 from controlplane.state.diffs import by_name
 from controlplane.state.former_revisions import has_been_good, last_done
 from controlplane.state.last_tasks import has_succeeded
-from controlplane.state.lost_work import is_awaited
+from controlplane.state.lost_work import is_awaited, is_one_time
 from controlplane.state.one_time_tasks import is_asked_for_health
 from controlplane.state.replicas import HEALTHY_AFTER_MS
 from controlplane.state.shares import steps_of
@@ -111,6 +111,7 @@ def _has_tried_enough(survey: Survey, release: Release, place: Place) -> bool:
     if tries >= FAILURES_OF_A_RELEASE_MAX and is_old_enough and not has_just_run_long(place):
         return True
     is_work = service.spec.is_job or bool(last.fails_as) or is_awaited(survey.state, service)
+    is_work = is_work or is_one_time(survey.state, service.spec, last)
     was_interrupted = is_work and last.created_at >= began_at  # that is not among its failures
     return (tries > 0 or was_interrupted) and is_over(place, survey.now)
 

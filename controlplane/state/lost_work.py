@@ -52,11 +52,12 @@ def _has_one_run(state: State, task: Task, *, is_lost: bool) -> bool:
     policy = spec.restart
     if policy.condition is not RestartCondition.NONE and not (is_lost and policy.ends_if_lost):
         return False
-    return spec.is_job or is_awaited(state, service) or _is_one_time(state, spec, task)
+    return spec.is_job or is_awaited(state, service) or is_one_time(state, spec, task)
 
 
-def _is_one_time(state: State, spec: ServiceSpec, task: Task) -> bool:
-    """The replacement of a server may be lost before it listens, so its predecessors count."""
+def is_one_time(state: State, spec: ServiceSpec, task: Task) -> bool:
+    """Whether the task is never restarted and is no server. The replacement of a server may be lost
+    before it listens, so its predecessors count."""
     replaced = filter(_was_replaced, state.tasks_in(task.replica))
     if any(may_listen(one) for one in (task, *replaced) if one.revision == task.revision):
         return False
