@@ -19,7 +19,7 @@ from controlplane.reconcilers.absent_nodes import awaited_nodes, awaited_until
 from controlplane.reconcilers.cluster_members import WAITS_MS_MAX, awaited_members
 from controlplane.reconcilers.deadlines import result_awaited_until
 from controlplane.reconcilers.delay_reasons import way_out, why_it_stays, why_sidecar_holds
-from controlplane.reconcilers.dependencies import awaited, unmet, why_it_cannot_complete
+from controlplane.reconcilers.dependencies import awaited, unmet, why_work_is_stuck
 from controlplane.reconcilers.drain import why_it_does_not_grow
 from controlplane.reconcilers.failing import is_watched
 from controlplane.reconcilers.health import health_of
@@ -295,8 +295,7 @@ def _obstacle(look: Look, service: Service, release: Release) -> StateReason:
     if release.status is not ReleaseStatus.ROLLING or look.survey.old_homes(service):
         return NO_REASON
     if service.opened != service.revision:
-        whys = (why_it_cannot_complete(look.state, service, one) for one in service.spec.depends_on)
-        why = next(filter(None, whys), "")
+        why = why_work_is_stuck(look.survey, service)
         return StateReason(why, why)
     for replica in look.state.replicas_in(service.key):
         for task in reversed(look.state.tasks_in(replica.key)):

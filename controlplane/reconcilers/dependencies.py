@@ -4,9 +4,16 @@ Services that exchange their volumes wait too: none may start before the others 
 them.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
+from dataclasses import replace
 from functools import partial
 
+from controlplane.reconcilers.awaited_replicas import (
+    awaited_replicas,
+    has_no_open_node,
+    is_left_undone,
+    was_complete,
+)
 from controlplane.reconcilers.cluster_members import awaited_members, leaves_members_short
 from controlplane.reconcilers.conditions import has_completed, meets
 from controlplane.reconcilers.data_in_use import (
@@ -28,7 +35,7 @@ from controlplane.reconcilers.indirect_dependencies import (
     updates_ahead,
 )
 from controlplane.reconcilers.moving_databases import predecessors, serves_alone
-from controlplane.reconcilers.replica_tasks import Place, place_of, repeats_work, stopped
+from controlplane.reconcilers.replica_tasks import place_of, repeats_work, stopped
 from controlplane.reconcilers.restarting_givers import why_giver_returns
 from controlplane.reconcilers.stranded_work import returns_without
 from controlplane.reconcilers.survey import Survey
@@ -38,14 +45,13 @@ from controlplane.state.former_revisions import (
     PROVEN_FIRST_RULES,
     data_of,
     is_off,
-    last_done,
 )
 from controlplane.state.last_tasks import has_succeeded
 from controlplane.state.lost_work import is_awaited
 from controlplane.state.predecessors import awaited_by
 from controlplane.state.replicas import BEGINS_ANEW_RULES
 from controlplane.state.tables import Service, State
-from orb.ids import ReplicaKey, ServiceKey, TaskId
+from orb.ids import ServiceKey, TaskId
 from orb.spec import Condition, Dependency
 
 
@@ -255,7 +261,7 @@ def _data_of_others_in_use(survey: Survey, ring: Services) -> str | None:
 
 def unmet(survey: Survey, service: Service) -> Iterator[tuple[ServiceKey, str]]:
     """The services for which it still waits, each with the reason."""
-    for dependency in service.spec.depends_on:
+    for dependency in _needs(survey.state, service):
         why = _unmet(survey, service, dependency)
         if why is not None:
             yield ServiceKey(*service.key.owner, dependency.service), why
@@ -270,13 +276,33 @@ def unmet(survey: Survey, service: Service) -> Iterator[tuple[ServiceKey, str]]:
         yield place.service.key, f"waits for {place.replica.key.name}, which is down for its update"
 
 
+def _needs(state: State, service: Service) -> list[Dependency]:
+    """Its own dependencies, and the changed ones of the work that it waits for. Work that a release
+    leaves unchanged does not run again, so it does not wait for them itself."""
+    app, found = service.key.owner, list(service.spec.depends_on)
+    seen, changed = set(found), []
+    for link in found:
+        work = state.services.get(ServiceKey(*app, link.service))
+        if work is None or link.condition is not Condition.COMPLETED or not work.is_open:
+            continue
+        for need in work.spec.depends_on:
+            passed = replace(need, required=need.required and link.required)
+            other = state.services.get(ServiceKey(*app, need.service))
+            if other is not None and other.key != service.key and passed not in seen:
+                seen.add(passed)
+                found.append(passed)
+                if not was_complete(state, other):
+                    changed.append(passed)
+    return [*service.spec.depends_on, *changed]
+
+
 def _is_updating(survey: Survey, other: Service) -> bool:
     """Whether it has data and is being updated."""
     if not takes_turns(survey, other):
         return False
-    if _was_complete(survey.state, other) or _is_met(survey, other, Condition.HEALTHY):
+    if was_complete(survey.state, other) or _is_met(survey, other, Condition.HEALTHY):
         return False
-    places = list(_places(survey, other))
+    places = list(awaited_replicas(survey, other))
     left = [one for one in places if not (one and meets(survey, one, Condition.HEALTHY))]
     goes_on = is_given_up(survey, other, left, of=len(places))
     return not goes_on or leaves_members_short(survey, other)
@@ -291,7 +317,7 @@ def _unmet(survey: Survey, service: Service, dependency: Dependency) -> str | No
         )
     if not dependency.required and _has_failed(survey, other):
         return None
-    if why := why_it_cannot_complete(survey.state, service, dependency):
+    if why := _why_it_cannot_complete(survey, service, dependency):
         return why
     if _is_met(survey, other, dependency.condition):
         return None
@@ -308,12 +334,23 @@ _WORDS = {
 }
 
 
-def why_it_cannot_complete(state: State, service: Service, dependency: Dependency) -> str:
+def why_work_is_stuck(survey: Survey, service: Service) -> str:
+    """Why work that the service waits for cannot complete; else empty."""
+    whys = (_why_it_cannot_complete(survey, service, one) for one in _needs(survey.state, service))
+    return next(filter(None, whys), "")
+
+
+def _why_it_cannot_complete(survey: Survey, service: Service, dependency: Dependency) -> str:
     """The reason to wait if a job was scaled to 0 while the newest revision of *service* waited for
-    it; else empty. A job without replicas when that revision came is skipped, as in Compose."""
+    it, or if it is global and has no node; else empty. A job without replicas when that revision
+    came is skipped, as in Compose."""
+    state = survey.state
     job = state.services.get(ServiceKey(*service.key.owner, dependency.service))
     if job is None or not dependency.required or dependency.condition is not Condition.COMPLETED:
         return ""
+    if is_left_undone(survey, job) and not (service.is_open or has_no_open_node(survey, service)):
+        closed = "none of its nodes takes tasks: see `orbctl get nodes`"
+        return f"waits for {dependency.service} to complete, but {closed}"
     if not is_off(job.spec) or is_off(service.spec) or _completed_before_off(state, job):
         return ""
     release = state.releases[service.key.owner].get(service.revision)
@@ -326,7 +363,7 @@ def why_it_cannot_complete(state: State, service: Service, dependency: Dependenc
 
 def _completed_before_off(state: State, job: Service) -> bool:
     """Whether a job without replicas has completed before, as far as the state can tell."""
-    if state.rules < BEGINS_ANEW_RULES or _was_complete(state, job):
+    if state.rules < BEGINS_ANEW_RULES or was_complete(state, job):
         return True  # earlier rules keep no completed replicas
     places = [place_of(state, job, replica.key) for replica in state.replicas_in(job.key)]
     return bool(places) and all(place and has_completed(place) for place in places)
@@ -335,7 +372,7 @@ def _completed_before_off(state: State, job: Service) -> bool:
 def _is_met(survey: Survey, other: Service, condition: Condition) -> bool:
     if not other.is_open or survey.old_homes(other):
         return False
-    places = list(_places(survey, other))
+    places = list(awaited_replicas(survey, other))
     if condition is Condition.COMPLETED:
         return all(place is not None and has_completed(place) for place in places)
     left = [place for place in places if not (place and meets(survey, place, condition))]
@@ -343,33 +380,11 @@ def _is_met(survey: Survey, other: Service, condition: Condition) -> bool:
         return True
     is_any_met = len(left) < len(places)
     return is_any_met and (
-        _was_complete(survey.state, other)
+        was_complete(survey.state, other)
         or all(place and survey.lacks_node(place) for place in left)
     )
 
 
-def _was_complete(state: State, other: Service) -> bool:
-    """Whether a good release has included the newest revision. Then one replica is enough: releases
-    of other services must not wait for a replica that has failed or lost its node since."""
-    app = state.apps.get(other.key.owner)
-    good = None if app is None else last_done(state, app.key, app.release)
-    return good is not None and other.revision <= good.number
-
-
 def _has_failed(survey: Survey, other: Service) -> bool:
-    places = (place for place in _places(survey, other) if place is not None)
+    places = (place for place in awaited_replicas(survey, other) if place is not None)
     return any(place.replica.failures for place in places)
-
-
-def _places(survey: Survey, service: Service) -> Iterable[Place | None]:
-    """The wanted replicas of a service with their tasks; None for one that does not exist yet."""
-    state = survey.state
-    if service.spec.is_global:
-        homes = {replica.home: replica.key for replica in state.replicas_in(service.key)}
-        for node in state.nodes.values():
-            if node.schedulable and survey.belongs_on(service, node.name):
-                key = homes.get(node.name)
-                yield None if key is None else place_of(state, service, key)
-        return
-    for number in range(1, service.spec.replicas + 1):
-        yield place_of(state, service, ReplicaKey(*service.key, number))
