@@ -172,15 +172,15 @@ class MeshTable:
             yield from ((name, network) for network in node.part.networks)
 
     def running(self, here: Iterable[Zone]) -> Mapping[ServiceKey, Sequence[OnZone]]:
-        """The containers of each service, on the first network that they share with this node.
+        """The containers of each service, each on the first network that it shares with this node.
         Those of its app come before those that several apps may share."""
         everywhere = self.everywhere(here)
-        found: dict[ServiceKey, Sequence[OnZone]] = {}
+        found: dict[ServiceKey, dict[int, OnZone]] = {}
         for name in sorted(everywhere, key=lambda name: (name.startswith("/"), name)):
             for key, numbered in everywhere[name].items():
                 if name.startswith((f"{key.environment}/{key.app}/", "/")):
-                    found.setdefault(key, tuple(numbered.values()))
-        return found
+                    found[key] = {**numbered, **found.get(key, {})}
+        return {key: tuple(numbered.values()) for key, numbered in found.items()}
 
     def everywhere(self, here: Iterable[Zone], without: Collection[str] = ()) -> Everywhere:
         """The containers on each network of this node, on all nodes. The last report of a lost
@@ -202,13 +202,14 @@ class MeshTable:
 def members_in(
     everywhere: Everywhere, service: ServiceKey, asker: ServiceKey | None
 ) -> Mapping[int, str]:
-    """The container addresses of a service by replica number, on the first network that they share
-    with the asking service."""
+    """The container addresses of a service by replica number, each on the first network that it
+    shares with the asking service. During a release, replicas may differ in their networks."""
+    found: dict[int, OnZone] = {}
     for name in sorted(everywhere):
         on = everywhere[name]
         if service in on and (asker is None or asker in on):
-            return {number: one.address for number, one in on[service].items()}
-    return {}
+            found = {**on[service], **found}
+    return {number: one.address for number, one in found.items()}
 
 
 def _on_zone(told: pb.MeshContainer) -> OnZone:
