@@ -12,6 +12,11 @@ def networks_of(container: Mapping[str, Any]) -> Mapping[str, Any]:
     return {name: one for name, one in _endpoints(container).items() if name != NO_START}
 
 
+def gateway_rank(endpoint: Mapping[str, Any]) -> tuple[int, bool]:
+    """What the engine compares before the names of networks; the lowest has the default route."""
+    return -endpoint.get("GwPriority", 0), not endpoint.get("IPv6Gateway")
+
+
 def is_barred(container: Mapping[str, Any]) -> bool:
     """Whether the container has the network that keeps it from starting."""
     return NO_START in _endpoints(container)

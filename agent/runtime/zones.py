@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from agent.runtime.base import Running, RuntimeFailure
-from agent.runtime.docker_endpoints import networks_of
+from agent.runtime.docker_endpoints import gateway_rank, networks_of
 from orb.bridge_options import GATEWAY_MODE, MASQUERADE, is_usual
 from orb.container import NetworkSpec
 from orb.ids import ReplicaKey, TaskId
@@ -154,6 +154,7 @@ class Zones:
         reach it directly on all its networks: answers may leave through any of them. Only then the
         ports that the engine has not published can be used."""
         there = sorted(networks_of(inspected).items())
+        there.sort(key=lambda each: gateway_rank(each[1]))  # UDP answers leave by the default route
         own = [one["IPAddress"] for _, one in there if self._is_shared(one["NetworkID"])]
         hidden = tuple(_hidden_ports(inspected, running)) if running.running else ()
         if not own or len(own) < len(there):

@@ -21,7 +21,7 @@ from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.network_names import LABEL_WALL
 from agent.runtime.containers.network_namespaces import within
 from agent.runtime.containers.service_routes import Bridge, have_routes
-from agent.runtime.docker_endpoints import networks_of
+from agent.runtime.docker_endpoints import gateway_rank, networks_of
 from agent.runtime.names import Resolving, no_resolver
 from agent.runtime.zones import LABEL_INTERNAL, LABEL_ZONE, Zones
 from orb.spec import ContainerSpec
@@ -74,7 +74,7 @@ class DefaultRoutes:
             return running
         there, drivers = networks_of(inspected), await self._drivers_beside_bridge(inspected)
         routed = [name for name in drivers if there[name].get("Gateway")]
-        name = min(routed, key=lambda name: (*_rank(there[name]), name), default="")
+        name = min(routed, key=lambda name: (*gateway_rank(there[name]), name), default="")
         if drivers.get(name) not in PAST_THE_NODE:
             return running
         remark = (
@@ -144,11 +144,6 @@ def _kind_of(network: Network) -> _Kind:
     labels = network.get("Labels") or {}
     rank = (LABEL_WALL in labels, LABEL_ZONE not in labels, LABEL_INTERNAL in labels)
     return _Kind("" if network.get("Internal") else network["Driver"], rank)
-
-
-def _rank(endpoint: Mapping[str, Any]) -> tuple[int, bool]:
-    """What the engine compares before the names of networks; the lowest has the default route."""
-    return -endpoint.get("GwPriority", 0), not endpoint.get("IPv6Gateway")
 
 
 def _remedy(endpoint: Mapping[str, Any]) -> str:
