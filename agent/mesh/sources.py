@@ -2,8 +2,12 @@
 
 from collections.abc import Iterable, Iterator
 from ipaddress import IPv4Network
+from typing import Final
 
 from agent.mesh.plan import Plan
+
+GROUPS: Final = "{ 224.0.0.0/4, 255.255.255.255 }"
+"""Multicast and broadcast. The firewall sees these packets although they stay on their bridge."""
 
 
 def changing_sources(plan: Plan) -> tuple[str, ...]:
@@ -18,7 +22,7 @@ def changing_sources(plan: Plan) -> tuple[str, ...]:
         f"ip saddr != @inside {balanced} snat to {plan.address}",
         f"ip saddr @guests ct original ip daddr @inside snat to {plan.address}",
         *_to_silent_peers(plan),
-        "ip saddr @own ip daddr != @inside masquerade",
+        f"ip saddr @own ip daddr != @inside ip daddr != {GROUPS} masquerade",
     )
 
 

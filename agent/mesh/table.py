@@ -18,7 +18,7 @@ from math import gcd
 from typing import Final
 
 from agent.mesh.plan import Backend, Plan, Way, Zone
-from agent.mesh.sources import changing_sources
+from agent.mesh.sources import GROUPS, changing_sources
 
 DIGITS: Final = 12
 """The length of a digest that replaces a name in the firewall: enough for millions of networks."""
@@ -102,7 +102,7 @@ def table_of(plan: Plan, before: Mapping[IPv4Address, int] | None = None) -> Tab
                 for at in one.proxied
             ),
         ),
-        "self": _set(PAIRS, (f"{one} . {one}" for one in _own(plan, tasks, *near.values()))),
+        "self": _set(PAIRS, _to_itself(plan, _own(plan, tasks, *near.values()))),
         "task": _task_map(tasks, filled),
         **{_near_map(subnet): _task_map(found, filled) for subnet, found in near.items()},
         "count": Holder(VERDICTS, {str(at): f"goto n{count}" for at, count in counts.items()}),
@@ -177,7 +177,7 @@ def _fixed_chains(plan: Plan) -> dict[str, tuple[str, ...]]:
             f"ip daddr {services} goto refuse",
             f"ip daddr @inside ct status dnat ct original ip daddr != {services} accept",
             "ip saddr @inside ip daddr @inside goto among",
-            "ip saddr @internal goto refuse",
+            f"ip saddr @internal ip daddr != {GROUPS} goto refuse",
             f"ct original ip daddr {services} goto outer",
             # Published ports are open to everybody.
             "ip daddr @inside ct status dnat accept",
@@ -318,6 +318,13 @@ def _own(plan: Plan, *tasks: Slots) -> Iterator[IPv4Address]:
     """Those of *tasks* that run on this machine."""
     found = dict.fromkeys(address for one in tasks for each in one.values() for address in each)
     return (address for address in found if any(address in block for block in plan.blocks))
+
+
+def _to_itself(plan: Plan, tasks: Iterable[IPv4Address]) -> Iterator[str]:
+    """The sources and destinations of calls that return to their container. It calls from the
+    address of its default route, and its service may lead to another one."""
+    joined = plan.joined_here()
+    return (f"{source} . {task}" for task in tasks for source in joined.get(task, (task,)))
 
 
 def _reached(plan: Plan, zones: "_Zones") -> dict[str, list[object]]:

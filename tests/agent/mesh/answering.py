@@ -80,6 +80,15 @@ def follow(protocol: str, address: str, port: int) -> None:
         time.sleep(EVERY_SECONDS)
 
 
+def discover(group: str, own: str) -> None:
+    """Ask by multicast or broadcast, and tell the first answer of another server than *own*."""
+    with _socket("udp") as asking, contextlib.suppress(TimeoutError):
+        asking.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
+        asking.sendto(END, (group, PORT))
+        answers = iter(lambda: asking.recv(BYTES).decode(), "")
+        say(next(one for one in answers if one.split()[0] != own))
+
+
 def capture(card: str) -> None:
     """Tell how many packets a card has passed, and how many of them have readable answers, when the
     input ends."""
@@ -136,5 +145,7 @@ if __name__ == "__main__":
             ask_each()
         case ["follow", protocol, address, port]:
             follow(protocol, address, int(port))
+        case ["discover", group, own]:
+            discover(group, own)
         case ["capture", card]:
             capture(card)
