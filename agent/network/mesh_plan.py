@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import lru_cache
 from ipaddress import IPv4Address, IPv4Network, collapse_addresses, ip_address
-from itertools import chain
+from itertools import chain, islice, zip_longest
 from typing import Final
 
 from agent.mesh.plan import NO_SERVICES, Peer, Plan, Way
@@ -286,14 +286,18 @@ def _callers(ground: Ground, beside: Mapping[str, pb.MeshNode]) -> Iterator[tupl
 def _some_tasks(routes: Table, peers: Sequence[Peer]) -> dict[IPv4Address, tuple[IPv4Address, ...]]:
     """A few tasks on each peer, by the address of the peer."""
     machines = {str(block): peer.address for peer in peers for block in peer.blocks}
-    found: dict[IPv4Address, dict[IPv4Address, None]] = {}
-    tasks = (target for route in routes.routes.values() for target in route.targets)
-    for address in (task.ports[0].direct for task in tasks if task.ports):
-        for block in blocks_with(address) & machines.keys() if "." in address else ():
-            on_machine = found.setdefault(machines[block], {})
-            if len(on_machine) < TASKS_CHECKED_MAX:
-                on_machine[IPv4Address(address)] = None
-    return {machine: tuple(tasks) for machine, tasks in found.items()}
+    found: dict[IPv4Address, dict[ServiceKey, list[str]]] = {}
+    for key, route in routes.routes.items():
+        for address in (task.ports[0].direct for task in route.targets if task.ports):
+            for block in blocks_with(address) & machines.keys() if "." in address else ():
+                found.setdefault(machines[block], {}).setdefault(key, []).append(address)
+    return {machine: _in_turn(services.values()) for machine, services in found.items()}
+
+
+def _in_turn(services: Iterable[Sequence[str]]) -> tuple[IPv4Address, ...]:
+    """One task of each service comes first: a service may have a firewall in its containers."""
+    tasks = dict.fromkeys(filter(None, chain.from_iterable(zip_longest(*services))))
+    return tuple(map(IPv4Address, islice(tasks, TASKS_CHECKED_MAX)))
 
 
 def _networks(texts: Iterable[str]) -> tuple[IPv4Network, ...]:
