@@ -7,9 +7,8 @@ from dataclasses import replace
 from functools import partial
 from typing import Final, Self
 
-from agent import verdict
+from agent.health_watch import HealthWatch
 from agent.lifecycle import ENDED_IN_START, Phase, Step, ending, next_step, phase_of
-from agent.probing import Prober, ingress_of
 from agent.runner_tools import Tools
 from agent.runtime.base import Running, RuntimeFailure
 from agent.store import Kept
@@ -19,7 +18,7 @@ from orb import telemetry
 from orb.concurrency import run_until_first_ends, run_until_set
 from orb.lifecycle import TERMINAL, Desired, TaskState
 from orb.logs import Logger
-from orb.work import Assignment, Report, first_tcp_port, may_inherit, must_end_before
+from orb.work import Assignment, Report, may_inherit, must_end_before
 
 RETRY_FIRST_MS: Final = 500
 """The first wait before a failed step is retried if the task is not at fault; it doubles."""
@@ -51,7 +50,7 @@ class Runner:
         last = last or Report(task=assignment.task, state=TaskState.ASSIGNED)
         kept = Kept(assignment, last, missing)
         self._record = TaskRecord(kept, tools.store, tools.reporter, tools.clock)
-        self._prober = Prober(tools.runtime, tools.clock, self.task, ready=self._report.ready)
+        self._health = HealthWatch(tools, self._record, lambda: self._container)
         self._condemned = last.message if last.state is TaskState.STOPPING else ""
         self._container: Running | None = None
         self._has_ended_unobserved = self._report.state is TaskState.RUNNING
@@ -61,7 +60,6 @@ class Runner:
         """The container may run, but steps after its start may be missing."""
         self._outlasted = False
         """The task still ran when the grace period of its stop was over."""
-        self._remark_logged = False
         self._failures = 0
         self._changed, self._listed = asyncio.Event(), asyncio.Event()
         self.is_watching = False
@@ -256,23 +254,9 @@ class Runner:
             return
         self.is_watching = True
         try:
-            assumed = seen.image_port or self._assignment.ingress_port or None
-            check = verdict.check_for(self._assignment.spec, seen.image_healthcheck, assumed)
-            self._prober.begin(seen.started_at, seen.image_port)
-            self._prober.port = first_tcp_port(self._assignment.spec.ports)
-            self._publish_health(is_asked=check is not None and not seen.is_gone, seen=seen)
-            self._log_remark(seen.remark)
-            if check is None or seen.is_gone:
-                await self._changed.wait()
-                return
-            asking = self._prober.until_dead(
-                check,
-                lambda: self._publish_health(is_asked=True),
-                is_kept=self._assignment.keep_unhealthy,
-                ingress=lambda: ingress_of(self._assignment, self._report),
-            )
-            if await run_until_set(self._changed, asking) and await self._is_still_running():
-                self._condemned = f"unhealthy: {self._prober.health.answer}"
+            is_dead = await self._health.watch(seen, self._changed)
+            if is_dead and await self._is_still_running():
+                self._condemned = f"unhealthy: {self._health.answer}"
         finally:
             self.is_watching = False
 
@@ -290,25 +274,6 @@ class Runner:
             await self._listed.wait()
         finally:
             self.is_watching = False
-
-    def _publish_health(self, *, is_asked: bool, seen: Running | None = None) -> None:
-        """Report that the task runs, with its health and any remark for users; also what is new in
-        *seen*."""
-        health, last = self._prober.health, self._container
-        remark = last.remark if last else ""
-        is_away = last is not None and (last.is_gone or last.is_disconnected)
-        parts = (health.answer if is_asked else "", self._prober.remark, remark)
-        ready = (health.ready or not is_asked) and not is_away
-        report, message = with_facts(self._report, seen), "; ".join(filter(None, parts))
-        report = replace(report, state=TaskState.RUNNING, ready=ready, message=message)
-        self._record.publish(replace(report, unhealthy=is_asked and self._prober.is_given_up))
-
-    def _log_remark(self, remark: str) -> None:
-        """Log a remark once, even if the task is watched anew."""
-        if remark and not self._remark_logged:
-            self._remark_logged = True
-            name = self._assignment.replica.name
-            log.warning("a task does not run as declared", task=self.task, replica=name, why=remark)
 
     async def _rest(self) -> None:
         """Wait for a change: someone may start the container by hand."""

@@ -1,0 +1,74 @@
+"""Checks the health of a running task, and reports whether it is ready."""
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import replace
+
+from agent import verdict
+from agent.probing import Prober, ingress_of
+from agent.runner_tools import Tools
+from agent.runtime.base import Running
+from agent.task_record import TaskRecord
+from agent.task_reports import with_facts
+from orb.concurrency import run_until_set
+from orb.lifecycle import TaskState
+from orb.logs import Logger
+from orb.work import first_tcp_port
+
+log = Logger("runner")
+
+
+class HealthWatch:
+    """The health of one task. *container* gives the state of its container at the last listing."""
+
+    def __init__(
+        self, tools: Tools, record: TaskRecord, container: Callable[[], Running | None]
+    ) -> None:
+        self._record, self._container = record, container
+        task = record.assignment.task
+        self._prober = Prober(tools.runtime, tools.clock, task, ready=record.report.ready)
+        self._remark_logged = False
+
+    @property
+    def answer(self) -> str:
+        """What the last check has said."""
+        return self._prober.health.answer
+
+    async def watch(self, seen: Running, changed: asyncio.Event) -> bool:
+        """Report its health until that is given up (True) or something has *changed* (False)."""
+        assignment = self._record.assignment
+        assumed = seen.image_port or assignment.ingress_port or None
+        check = verdict.check_for(assignment.spec, seen.image_healthcheck, assumed)
+        self._prober.begin(seen.started_at, seen.image_port)
+        self._prober.port = first_tcp_port(assignment.spec.ports)
+        self._publish(is_asked=check is not None and not seen.is_gone, seen=seen)
+        self._log_remark(seen.remark)
+        if check is None or seen.is_gone:
+            await changed.wait()
+            return False
+        asking = self._prober.until_dead(
+            check,
+            lambda: self._publish(is_asked=True),
+            is_kept=assignment.keep_unhealthy,
+            ingress=lambda: ingress_of(self._record.assignment, self._record.report),
+        )
+        return await run_until_set(changed, asking)
+
+    def _publish(self, *, is_asked: bool, seen: Running | None = None) -> None:
+        """Report that the task runs, with its health and any remark for users; also what is new in
+        *seen*."""
+        health, last = self._prober.health, self._container()
+        remark = last.remark if last else ""
+        is_away = last is not None and (last.is_gone or last.is_disconnected)
+        parts = (health.answer if is_asked else "", self._prober.remark, remark)
+        ready = (health.ready or not is_asked) and not is_away
+        report, message = with_facts(self._record.report, seen), "; ".join(filter(None, parts))
+        report = replace(report, state=TaskState.RUNNING, ready=ready, message=message)
+        self._record.publish(replace(report, unhealthy=is_asked and self._prober.is_given_up))
+
+    def _log_remark(self, remark: str) -> None:
+        """Log a remark once, even if the task is watched anew."""
+        if remark and not self._remark_logged:
+            self._remark_logged = True
+            task, name = self._record.assignment.task, self._record.assignment.replica.name
+            log.warning("a task does not run as declared", task=task, replica=name, why=remark)
