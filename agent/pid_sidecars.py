@@ -23,6 +23,8 @@ KILLED: Final = "it was killed by the end of the task whose `pid` it joins"
 WAIT_MS_MAX: Final = Millis(60_000)
 """A task waits this long for its sidecars, or its own grace period if that is longer. Then it gets
 its signal: it serves nobody meanwhile, and the servers allow its stop only so much delay."""
+STOP_AGAIN_MS: Final = 500
+"""The pause between the stops of a sidecar that is starting."""
 
 
 class Sidecar(Protocol):
@@ -31,10 +33,11 @@ class Sidecar(Protocol):
     task: TaskId
     spec: TaskSpec
     beside: Mapping[str, TaskId]
+    is_starting: bool
 
     @property
-    def is_up(self) -> bool:
-        """Whether its container runs."""
+    def may_run(self) -> bool:
+        """Whether its container may run."""
         ...
 
 
@@ -88,16 +91,19 @@ class PidSidecars:
 
     async def _stop(self, sidecar: Sidecar) -> None:
         self._ending.add(sidecar.task)
-        if sidecar.is_up:
+        if sidecar.may_run:
             self._unfinished.add(sidecar.task)
         await self._stop_those_of(sidecar.task)
-        if not sidecar.is_up:
+        if not sidecar.may_run:
             return
         container = sidecar.spec.container
         self._is_signalled[sidecar.task] = not service_in(container.networking.mode)
         if self._is_signalled[sidecar.task]:
             signal, grace_ms = container.declared_stop_signal, container.stop_grace_period_ms
             with suppress(RuntimeFailure):  # the other task must stop all the same
+                while sidecar.is_starting:  # a stop does nothing until its container runs
+                    await self._runtime.stop(sidecar.task, signal, grace_ms)
+                    await self._clock.sleep(STOP_AGAIN_MS / 1000)
                 await self._runtime.stop(sidecar.task, signal, grace_ms)
                 self._unfinished.discard(sidecar.task)
 

@@ -58,6 +58,8 @@ class Runner:
         self._prepared = False
         self._is_half_started = False
         """The container may run, but steps after its start may be missing."""
+        self.is_starting = False
+        """Whether the runtime is starting it: its container may begin to run at any moment."""
         self._outlasted = False
         """The task still ran when the grace period of its stop was over."""
         self._failures = 0
@@ -186,7 +188,7 @@ class Runner:
         return has_met and other.replica != self.replica
 
     @property
-    def may_use_volumes(self) -> bool:
+    def may_run(self) -> bool:
         """Whether its container may still run."""
         return self.is_up or TaskState.STARTING <= self._report.state <= TaskState.STOPPING
 
@@ -213,10 +215,15 @@ class Runner:
         is_empty = await self._tools.store.disks.check(self._assignment, self._failures)
         if not await self._write_files():
             return
+        if self._tools.missing_joined_service(self._assignment):  # it may have stopped meanwhile
+            return
         self._record.note_start(is_empty=is_empty)
-        self._is_half_started = True
-        with self._span("agent.start"):
-            await run_until_first_ends(self._start_container(), self._end_unwanted_start())
+        self._is_half_started = self.is_starting = True
+        try:
+            with self._span("agent.start"):
+                await run_until_first_ends(self._start_container(), self._end_unwanted_start())
+        finally:
+            self.is_starting = False
         self._is_half_started = False
 
     async def _start_container(self) -> None:
@@ -287,7 +294,6 @@ class Runner:
         if self._report.state is not TaskState.STOPPING:  # a retry keeps saying why it waits
             stopping = replace(self._report, state=TaskState.STOPPING, ready=False)
             self._record.publish(replace(stopping, message=self._condemned))
-        await self._tools.sidecars.stop_before(self.task, self.spec.container.stop_grace_period_ms)
         await self._end_container()
         self._is_half_started = False
         await self._list_anew()
@@ -296,6 +302,7 @@ class Runner:
 
     async def _end_container(self) -> None:
         container, clock = self._assignment.spec.container, self._tools.clock
+        await self._tools.sidecars.stop_before(self.task, container.stop_grace_period_ms)
         grace_ms, began = container.stop_grace_period_ms, clock.monotonic()
         await self._tools.runtime.stop(self.task, container.declared_stop_signal, grace_ms)
         self._outlasted |= round((clock.monotonic() - began) * 1000) >= grace_ms
@@ -344,6 +351,8 @@ class Runner:
         is_wanted = self._wanted is Desired.RUN
         if is_wanted and not failure.temporary and step in {Step.PREPARE, Step.START}:
             failed = replace(self._report, state=TaskState.FAILED, message=message)
+            if cause := failure.ended and self._tools.sidecars.why_ended(self.task, failure.ended):
+                failed = replace(failed, message=cause, unseen=True)
             self._record.publish(await self._tools.lacks.told(failed, failure, self._assignment))
             return
         self._record.say(message)

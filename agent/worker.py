@@ -186,7 +186,7 @@ class Worker:
         # Each waiting task asks ten times a second, and mostly waits for its own service.
         for task, runner in ({one.task: one for one in own} | self._runners).items():
             if runner.blocks(assignment, shared.get(task, ()), own, self._listed.get(task)):
-                if runner.may_use_volumes:
+                if runner.may_run:
                     return False
                 tasks.add(task)
         tasks |= {

@@ -7,7 +7,8 @@ from dataclasses import replace
 import pytest
 
 from agent.pid_sidecars import KILLED, STOPPED
-from agent.runtime.base import RuntimeFailure
+from agent.runtime.base import Running, RuntimeFailure
+from agent.runtime.data_disks import DataDisks
 from agent.runtime.fake import FakeRuntime, FakeTimes
 from orb.ids import Millis, TaskId
 from orb.lifecycle import TaskState
@@ -165,5 +166,81 @@ def test_only_a_possible_proxy_starts_in_a_task_that_is_stopping(
             worker.change([a_sidecar(2, mode=mode)], [])
             await asyncio.sleep(2)
             assert await bench.here() == [(1, True), *expected]
+
+    run(main())
+
+
+class Hooks(Kernel):
+    """The start of one task takes *delay_s*, and its `post_start` ends only with its container."""
+
+    def __init__(self, task: int, *, delay_s: int = 0, fails: bool = False) -> None:
+        super().__init__()
+        self.task, self.delay_s, self.fails = task, delay_s, fails
+
+    async def start(self, assignment: Assignment) -> Running:
+        if assignment.task != self.task:
+            return await super().start(assignment)
+        await asyncio.sleep(self.delay_s)
+        while (seen := await super().start(assignment)).running:  # noqa: ASYNC110 - virtual time
+            await asyncio.sleep(0.1)
+        if self.fails:  # as after exit code 0
+            failure = RuntimeFailure("the container ended before its `post_start` did")
+            failure.ended = seen
+            raise failure
+        return seen
+
+
+@pytest.mark.parametrize("fails", [False, True])
+@pytest.mark.parametrize("delay_s", [0, 3])
+def test_one_that_is_starting_gets_its_signal_too(delay_s: int, *, fails: bool) -> None:
+    assert ends(Hooks(2, delay_s=delay_s, fails=fails), a_sidecar(2)) == [(STOPPED, True)]
+
+
+def test_a_start_that_hangs_holds_up_the_task_for_a_limited_time() -> None:
+    assert ends(Hooks(2, delay_s=3_600), a_sidecar(2), seconds=62) == [("", False)]
+
+
+def test_a_start_that_fails_by_itself_keeps_its_reason() -> None:
+    made = a_sidecar(2)
+    spec = replace(made.spec, container=replace(made.spec.container, image="fake/broken"))
+    assert ends(Hooks(2, delay_s=3), replace(made, spec=spec)) == [
+        ("the image fake/broken cannot be started", False)
+    ]
+
+
+def test_a_task_that_repeats_its_post_start_stops_its_sidecars_first() -> None:
+    async def main() -> None:
+        first = Bench(Hooks(1))
+        async with first.working() as worker:
+            worker.take([MAIN, a_sidecar(2)])
+            await asyncio.sleep(2)
+        second = Bench(first.runtime, first.store)
+        async with second.working() as worker:
+            worker.take([MAIN, a_sidecar(2)])
+            await asyncio.sleep(2)
+            worker.change([stopped(MAIN)], [])
+            await asyncio.sleep(5)
+        last = second.reporter.last(2)
+        assert (last.message, last.unseen) == (STOPPED, True)
+
+    run(main())
+
+
+class SlowDisks(DataDisks):
+    async def check(self, *_: object) -> bool:
+        await asyncio.sleep(3)
+        return False
+
+
+def test_none_starts_if_the_stop_begins_while_it_gets_ready_to_start() -> None:
+    async def main() -> None:
+        bench, first = Bench(Kernel()), slow(MAIN, 10)
+        bench.store.disks = SlowDisks()
+        async with bench.working() as worker:
+            worker.take([first, a_sidecar(2)])
+            await asyncio.sleep(5)
+            worker.change([stopped(first)], [])
+            await asyncio.sleep(5)
+            assert await bench.here() == [(1, True)]
 
     run(main())
