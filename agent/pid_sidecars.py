@@ -48,19 +48,18 @@ class PidSidecars:
         self, runtime: Runtime, clock: Clock, tasks: Callable[[], Iterable[Sidecar]]
     ) -> None:
         self._runtime, self._clock, self._tasks = runtime, clock, tasks
-        self._is_signalled: dict[TaskId, bool] = {}
+        self._signalled: set[TaskId] = set()
         self._unfinished: set[TaskId] = set()
         """Those that may still run when the other task ends."""
         self._ending: set[TaskId] = set()
         """The tasks that are being stopped, or end with one that is."""
 
     async def stop_before(self, task: TaskId, grace_ms: Millis) -> None:
-        """Stop those of the *task*. One that also shares a network runs until it is killed: the
-        task may need it as a proxy to finish its own work."""
+        """Stop those of the *task*, which has this grace period."""
         if self._runtime.name == RuntimeKind.PROCESS.value:
             return  # a process joins nothing, so it outlives the task
         known = {one.task for one in self._tasks()}
-        self._is_signalled = {key: one for key, one in self._is_signalled.items() if key in known}
+        self._signalled &= known
         self._unfinished &= known
         self._ending = (self._ending & known) | {task}
         if not self._of(task):
@@ -71,17 +70,15 @@ class PidSidecars:
     def ending_service(self, assignment: Assignment) -> str:
         """The service whose end would kill the task, which therefore must not start; or empty. The
         servers replace a stopped sidecar at once, also beside a task that stops as unhealthy."""
-        container = assignment.spec.container
-        service = service_in(container.security.pid)
-        is_ending = assignment.beside.get(service) in self._ending
-        return service if is_ending and not service_in(container.networking.mode) else ""
+        service = service_in(assignment.spec.container.security.pid)
+        return service if assignment.beside.get(service) in self._ending else ""
 
     def why_ended(self, task: TaskId, seen: Running | None) -> str:
         """The reason if such a stop has ended the *task*, which is then not to blame; or empty."""
         is_killed = seen is not None and seen.exit_code == EXIT_KILLED and not seen.oom_killed
         if is_killed and task in self._unfinished:
             return KILLED
-        return STOPPED if self._is_signalled.get(task) else ""
+        return STOPPED if task in self._signalled else ""
 
     def _of(self, task: TaskId) -> list[Sidecar]:
         return [one for one in self._tasks() if one.beside and _has_joined(one, task)]
@@ -97,15 +94,14 @@ class PidSidecars:
         if not sidecar.may_run:
             return
         container = sidecar.spec.container
-        self._is_signalled[sidecar.task] = not service_in(container.networking.mode)
-        if self._is_signalled[sidecar.task]:
-            signal, grace_ms = container.declared_stop_signal, container.stop_grace_period_ms
-            with suppress(RuntimeFailure):  # the other task must stop all the same
-                while sidecar.is_starting:  # a stop does nothing until its container runs
-                    await self._runtime.stop(sidecar.task, signal, grace_ms)
-                    await self._clock.sleep(STOP_AGAIN_MS / 1000)
+        self._signalled.add(sidecar.task)
+        signal, grace_ms = container.declared_stop_signal, container.stop_grace_period_ms
+        with suppress(RuntimeFailure):  # the other task must stop all the same
+            while sidecar.is_starting:  # a stop does nothing until its container runs
                 await self._runtime.stop(sidecar.task, signal, grace_ms)
-                self._unfinished.discard(sidecar.task)
+                await self._clock.sleep(STOP_AGAIN_MS / 1000)
+            await self._runtime.stop(sidecar.task, signal, grace_ms)
+            self._unfinished.discard(sidecar.task)
 
 
 def _has_joined(sidecar: Sidecar, task: TaskId) -> bool:

@@ -74,15 +74,15 @@ def test_sidecars_get_their_signal_first_and_use_up_no_attempt() -> None:
     assert runtime.stopped == [3, 2, 1]
 
 
-@pytest.mark.parametrize(
-    ("crash", "expected"), [(0, (KILLED, True)), (2, ("exited with 1", False))]
-)
-def test_one_in_the_same_network_serves_the_task_to_its_end(
-    crash: int, expected: tuple[str, bool]
-) -> None:
+def test_one_in_the_same_network_stops_first_as_in_compose() -> None:
     runtime = Kernel()
-    assert ends(runtime, a_sidecar(2, mode="service:a"), crash=crash) == [expected]
-    assert runtime.stopped == [1]
+    assert ends(runtime, a_sidecar(2, mode="service:a")) == [(STOPPED, True)]
+    assert runtime.stopped == [2, 1]
+
+
+def test_a_crash_before_its_signal_counts() -> None:
+    found = ends(Kernel(), a_sidecar(2), a_sidecar(3, of=2), crash=2)
+    assert found == [("exited with 1", False), (STOPPED, True)]
 
 
 def test_one_that_cannot_be_stopped_does_not_hold_up_the_task() -> None:
@@ -152,10 +152,8 @@ def test_one_that_fails_its_check_while_it_stops_uses_up_no_attempt() -> None:
     assert ends(Saving(), checked, seconds=20) == [(STOPPED, True)]
 
 
-@pytest.mark.parametrize(("mode", "expected"), [("", []), ("service:a", [(2, True)])])
-def test_only_a_possible_proxy_starts_in_a_task_that_is_stopping(
-    mode: str, expected: list[tuple[int, bool]]
-) -> None:
+@pytest.mark.parametrize("mode", ["", "service:a"])
+def test_none_starts_in_a_task_that_is_stopping(mode: str) -> None:
     async def main() -> None:
         bench, first = Bench(Kernel()), slow(MAIN, 10)
         async with bench.working() as worker:
@@ -165,7 +163,7 @@ def test_only_a_possible_proxy_starts_in_a_task_that_is_stopping(
             await asyncio.sleep(1)
             worker.change([a_sidecar(2, mode=mode)], [])
             await asyncio.sleep(2)
-            assert await bench.here() == [(1, True), *expected]
+            assert await bench.here() == [(1, True)]
 
     run(main())
 
