@@ -302,7 +302,8 @@ class Runner:
 
     async def _end_container(self) -> None:
         container, clock = self._assignment.spec.container, self._tools.clock
-        await self._tools.sidecars.stop_before(self.task, container.stop_grace_period_ms)
+        if self.is_up:  # else none has joined it, and it may yet be wanted again
+            await self._tools.sidecars.stop_before(self.task, container.stop_grace_period_ms)
         grace_ms, began = container.stop_grace_period_ms, clock.monotonic()
         await self._tools.runtime.stop(self.task, container.declared_stop_signal, grace_ms)
         self._outlasted |= round((clock.monotonic() - began) * 1000) >= grace_ms

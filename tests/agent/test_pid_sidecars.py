@@ -242,3 +242,16 @@ def test_none_starts_if_the_stop_begins_while_it_gets_ready_to_start() -> None:
             assert await bench.here() == [(1, True)]
 
     run(main())
+
+
+def test_a_task_that_is_wanted_again_before_it_runs_gets_its_sidecar() -> None:
+    async def main() -> None:
+        bench = Bench(FakeRuntime(LoopClock(), FakeTimes(start_ms=3_000)))
+        async with bench.working() as worker:
+            for assignments in ([MAIN], [], [MAIN, a_sidecar(2)]):
+                worker.take(assignments)
+                await asyncio.sleep(1)
+            await asyncio.sleep(5)
+            assert await bench.here() == [(1, True), (2, True)]
+
+    run(main())
