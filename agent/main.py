@@ -5,18 +5,15 @@ leave` ends them, for a machine that leaves its cluster.
 """
 
 import asyncio
-import fcntl
 import os
 import shutil
 import signal
 import sys
-import time
 from collections.abc import Awaitable, Callable, Collection
-from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import IO, Final
+from typing import Final
 
 os.environ.setdefault("GRPC_VERBOSITY", "NONE")  # gRPC's own messages do not follow our log format
 
@@ -27,6 +24,7 @@ from agent.cluster import NODE_FILE, DiskCluster, check_authority, check_node, f
 from agent.config import AgentConfig, RuntimeKind, read_config
 from agent.facts import MachineFacts, Offer, UsageMeter
 from agent.files import DiskFiles
+from agent.folder_lock import lock_folder
 from agent.kept_address import KeptAddress
 from agent.link import dial_with
 from agent.log_forwarding import Tasks, forward_to
@@ -41,7 +39,7 @@ from agent.runtime.base import Runtime, RuntimeFailure
 from agent.runtime.containers.sent_signals import SentSignal
 from agent.runtime.firewall import Firewall
 from agent.runtime.former_volumes import FormerVolumes
-from agent.runtime.processes.folder import check_not_copied, is_used_by_others
+from agent.runtime.processes.folder import check_not_copied
 from agent.runtime.small_disks import EngineDisks, SmallDisks
 from agent.runtime.task_files import memory_folder
 from agent.runtime_choice import chance, choose_runtime, cluster_of, owner_of, places_of
@@ -50,7 +48,6 @@ from orb import log_output, logs, telemetry
 from orb.clock import Clock, SystemClock
 from orb.concurrency import run_until_first_ends
 from orb.errors import Conflict, InvalidInput, NotFound, OrbError
-from orb.file_permissions import LOCK, keep_folder_private
 from orb.ids import NodeName
 from orb.lifecycle import Desired, TaskState
 from orb.logs import Logger
@@ -62,21 +59,6 @@ from orb.tls_renewal import warn_in_time
 
 STATUS_EVERY_MS: Final = 5_000
 MIB: Final = 1024 * 1024
-LOCK_TRIES: Final = 20
-LOCK_PAUSE_S: Final = 0.1
-FOLDERS: Final = (
-    "configs",
-    "damaged",
-    "disks",
-    "former-folders",
-    "images",
-    "mesh",
-    "processes",
-    "proxy",
-    "sent-signals",
-    "tasks",
-)
-"""Those in the data folder."""
 
 LEAVE: Final = "leave"
 CHANGE_CLUSTER: Final = "change-cluster"
@@ -104,7 +86,7 @@ def main() -> None:
 def _run(config: AgentConfig) -> int:
     raise_limit()
     Credentials.in_directory(config.certs).check()
-    with log_output.in_background(config.log_level, config.log_format), _only_one(config.data):
+    with log_output.in_background(config.log_level, config.log_format), lock_folder(config.data):
         _check_folder(config)
         check_not_copied(config.data / "processes")
         tracing = telemetry.start("orb-agent", config.name, config.otlp_endpoint)
@@ -129,7 +111,7 @@ def _check_folder(config: AgentConfig) -> None:
 
 def _leave(config: AgentConfig) -> int:
     """End and remove all tasks of the agent on this machine; named volumes stay."""
-    with _only_one(config.data):
+    with lock_folder(config.data):
         _check_folder(config)
         count = asyncio.run(_end_tasks(config))
         leave(config.data)
@@ -323,31 +305,6 @@ def _own_ip(config: AgentConfig) -> str:
 def _own_address(config: AgentConfig) -> str:
     """The address from which this machine reaches the servers. Raises NotFound."""
     return own_address(config.servers)
-
-
-def _only_one(data: Path, sleep: Callable[[float], None] = time.sleep) -> IO[bytes]:
-    """Lock the folder against other agents while this is open, and deny other users access.
-
-    It waits a moment: a child that a killed agent was just starting still holds its lock.
-
-    Raises Conflict, InvalidInput or NotFound.
-    """
-    try:
-        data.mkdir(mode=0o700, parents=True, exist_ok=True)
-        used = "processes" if is_used_by_others(data / "processes") else ""
-        keep_folder_private(data, FOLDERS, used)
-        lock = (data / LOCK).open("wb")
-    except OSError as error:
-        raise NotFound(f"the folder {data} cannot be used: {error}") from error
-    for _ in range(LOCK_TRIES):
-        with suppress(OSError):
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            return lock
-        sleep(LOCK_PAUSE_S)
-    lock.close()
-    raise Conflict(
-        f"another agent uses {data}", remedy="stop it, or set another `data` folder for this one"
-    )
 
 
 def _stop_on_signals(manager: ServiceManager) -> None:

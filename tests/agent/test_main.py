@@ -11,7 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.main import _only_one
+from agent.folder_lock import lock_folder
+from orb.errors import Conflict
 from orb.tls import Authority, Identity
 
 pytestmark = pytest.mark.slow
@@ -102,9 +103,26 @@ def test_missing_certificates_are_named(tmp_path: Path) -> None:
 
 
 def test_an_agent_waits_for_a_lock_that_is_about_to_be_released(tmp_path: Path) -> None:
-    of_a_child = _only_one(tmp_path)
-    with _only_one(tmp_path, sleep=lambda _: of_a_child.close()) as lock:
-        assert (of_a_child.closed, lock.closed) == (True, False)
+    of_a_child = lock_folder(tmp_path)
+    with lock_folder(tmp_path, sleep=lambda _: of_a_child.close()), pytest.raises(Conflict):
+        lock_folder(tmp_path, sleep=lambda _: None)
+
+
+def test_a_deleted_lock_file_admits_no_second_agent(tmp_path: Path) -> None:
+    with lock_folder(tmp_path):
+        (tmp_path / "lock").unlink()
+        with pytest.raises(Conflict, match="another agent uses"):
+            lock_folder(tmp_path, sleep=lambda _: None).close()
+    lock_folder(tmp_path).close()
+
+
+def test_an_older_agent_that_locks_only_the_file_never_runs_beside_this_one(tmp_path: Path) -> None:
+    with (tmp_path / "lock").open("wb") as older:
+        with lock_folder(tmp_path), pytest.raises(BlockingIOError):
+            fcntl.flock(older, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        fcntl.flock(older, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        with pytest.raises(Conflict, match="another agent uses"):
+            lock_folder(tmp_path, sleep=lambda _: None)
 
 
 def test_it_stops_at_once_and_only_one_works_in_a_folder(

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from agent.files import DiskFiles
-from agent.main import _only_one
+from agent.folder_lock import lock_folder
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.processes import runtime as processes
 from agent.runtime.processes.plan import CLOSED
@@ -205,7 +205,7 @@ def test_an_open_folder_is_closed_only_once_no_other_user_needs_the_way_to_its_v
     task = shell(f"{write}; echo ready; sleep 300 & wait", user=NOBODY, mounts=(DATA,))
 
     def modes_after_a_start() -> list[int]:
-        _only_one(open_folder).close()
+        lock_folder(open_folder).close()
         return [(open_folder / one).stat().st_mode & 0o777 for one in (".", "processes", "tasks")]
 
     async def story(runtime: ProcessRuntime) -> None:
