@@ -33,6 +33,7 @@ from agent.metrics.node import NodeReader
 from agent.metrics.tasks import TaskReader
 from agent.network.addresses import ip_of, own_address, sending_addresses
 from agent.network.setup import Made, leave
+from agent.pid_sidecars import stop_listed
 from agent.previous_runtime import previous_runtime, remember
 from agent.reporter import Reporter
 from agent.runtime.base import Runtime, RuntimeFailure
@@ -140,7 +141,7 @@ async def _end_tasks(config: AgentConfig) -> int:
     runtime, made = await choose_runtime(config, SystemClock(), "127.0.0.1", Reporter())
     try:
         here = await runtime.list()
-        await asyncio.gather(*(runtime.stop(one.task, "", one.stop_grace_ms) for one in here))
+        await asyncio.gather(*(stop_listed(runtime, SystemClock(), one, here) for one in here))
         for one in here:
             await runtime.remove(one.task)
         if runtime.name == RuntimeKind.DOCKER.value and Firewall().is_ours:

@@ -4,7 +4,7 @@ The kernel kills them when that task ends: they could not save their data, and e
 other service would use up an attempt of their restart policy.
 """
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
 from typing import Final, Protocol
 
@@ -102,6 +102,23 @@ class PidSidecars:
                 await self._clock.sleep(STOP_AGAIN_MS / 1000)
             await self._runtime.stop(sidecar.task, signal, grace_ms)
             self._unfinished.discard(sidecar.task)
+
+
+async def stop_listed(
+    runtime: Runtime, clock: Clock, seen: Running, here: Collection[Running]
+) -> None:
+    """Stop a container without its assignment, after its sidecars among those *here*. Raises
+    RuntimeFailure."""
+
+    async def stop(sidecar: Running) -> None:
+        with suppress(RuntimeFailure):  # the other container must stop all the same
+            await stop_listed(runtime, clock, sidecar, here)
+
+    joined = (one for one in here if one.pid_container)
+    if sidecars := [one for one in joined if one.pid_container == seen.container_id]:
+        limit_s = max(WAIT_MS_MAX, seen.stop_grace_ms) / 1000
+        await run_until_first_ends(run_all(*map(stop, sidecars)), clock.sleep(limit_s))
+    await runtime.stop(seen.task, "", seen.stop_grace_ms)
 
 
 def _has_joined(sidecar: Sidecar, task: TaskId) -> bool:

@@ -11,7 +11,7 @@ from agent.files import Files
 from agent.hidden_containers import HiddenContainers
 from agent.images import Images
 from agent.main_processes import MainProcesses
-from agent.pid_sidecars import PidSidecars
+from agent.pid_sidecars import PidSidecars, stop_listed
 from agent.reporter import Reporter
 from agent.runner import RETRY_FIRST_MS, RETRY_MAX_MS, Runner
 from agent.runner_tools import Tools
@@ -332,7 +332,7 @@ class Worker:
         task = seen.task
         log.info("removing a task that the servers do not know", task=task)
         try:
-            await self._runtime.stop(task, "", seen.stop_grace_ms)
+            await stop_listed(self._runtime, self._clock, seen, self._listed.values())
             await self._runtime.remove(task)
             self._unassigned.pop(task, None)
         except RuntimeFailure as failure:

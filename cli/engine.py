@@ -13,7 +13,7 @@ import socket
 import ssl
 from collections.abc import AsyncGenerator, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 from urllib.parse import SplitResult, quote, urlsplit
@@ -108,9 +108,10 @@ def remove_all(at: str, label: str, *, volumes: bool) -> int:
         _request(at, "POST", f"{path}/stop" + f"?t={STOP_GRACE_S}" * (not has_data), STOP_S)
         _request(at, "DELETE", f"{path}?force=1&v=1")
 
+    sidecars = [one for one in containers if _joins_processes(at, one)]
     with ThreadPoolExecutor(STOPS_AT_ONCE_MAX) as pool:
-        for _ in pool.map(end, containers):
-            pass
+        for group in (sidecars, [one for one in containers if one not in sidecars]):
+            list(pool.map(end, group))
     for network in _items(_request(at, "GET", f"/networks?filters={chosen}"), "Id"):
         _request(at, "DELETE", f"/networks/{network}")
     if volumes:
@@ -121,6 +122,16 @@ def remove_all(at: str, label: str, *, volumes: bool) -> int:
             if folder.parent.name == VOLUMES_FOLDER:
                 shutil.rmtree(folder, ignore_errors=True)
     return len(containers)
+
+
+def _joins_processes(at: str, listed: Mapping[str, Any]) -> bool:
+    """Whether the kernel would kill a container at the end of another one."""
+    shown = None
+    if listed.get("State") == "running":
+        with suppress(Unavailable):  # a damaged container must be removed too
+            shown = _request(at, "GET", f"/containers/{listed['Id']}/json")
+    mode = shown["HostConfig"].get("PidMode") if isinstance(shown, dict) else ""
+    return str(mode).startswith("container:")
 
 
 def image(at: str, name: str) -> LocalImage | None:

@@ -49,6 +49,8 @@ class Running:
     None: unknown."""
     pid: int = 0
     """The main process, as the runtime numbers it; 0: none."""
+    pid_container: str = ""
+    """The ID of the container whose processes it has joined; empty: none."""
     is_gone: bool = False
     """The main process has ended, but the runtime cannot say how: it still counts as running."""
     is_disconnected: bool = False

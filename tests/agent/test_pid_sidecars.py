@@ -255,3 +255,27 @@ def test_a_task_that_is_wanted_again_before_it_runs_gets_its_sidecar() -> None:
             assert await bench.here() == [(1, True), (2, True)]
 
     run(main())
+
+
+class Listing(Kernel):
+    """It lists the second container as a sidecar of the first."""
+
+    async def list(self) -> Sequence[Running]:
+        here = await super().list()
+        return [replace(one, pid_container="fake-1") if one.task == 2 else one for one in here]
+
+
+@pytest.mark.parametrize(("grace_s", "end_s"), [(10, 10 + 1), (3_600, 60 + 1)])
+def test_an_unknown_container_waits_for_its_sidecar(grace_s: int, end_s: int) -> None:
+    async def main() -> None:
+        bench = Bench(Listing())
+        for one in (MAIN, slow(a_sidecar(2), grace_s)):
+            await bench.runtime.start(one)
+        async with bench.working() as worker:
+            worker.take([])
+            await asyncio.sleep(end_s - 2)
+            assert await bench.here() == [(1, True), (2, True)]
+            await asyncio.sleep(3)
+            assert [task for task, runs in await bench.here() if runs] == []
+
+    run(main())

@@ -104,6 +104,7 @@ def running_of(
         image_healthcheck=healthcheck,
         keeps=tuple(sorted({*kept_in(inspected), *folders_only_here(inspected)})),
         pid=int(state["Pid"]),
+        pid_container=str(inspected["HostConfig"].get("PidMode")).partition("container:")[2],
         has_network=_has_network(inspected["HostConfig"]["NetworkMode"]),
         sources=tuple(
             str(mount["Source"]) for mount in inspected.get("Mounts") or () if mount.get("Source")
