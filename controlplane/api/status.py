@@ -10,6 +10,7 @@ from controlplane.api import (
     agreement,
     capacity,
     certificates,
+    expiring_identities,
     left_files,
     mesh,
     registries,
@@ -29,17 +30,15 @@ from controlplane.api.shown_problems import Group, shown_first
 from controlplane.api.traffic import problems, refusal, unanswered
 from controlplane.api.unmoved_sidecars import why_unmoved
 from controlplane.dispatcher.cloned_machines import CLONE_WAITS_S, Twins
-from controlplane.raft.log import FIRST_RELEASE
 from controlplane.reconcilers.silent_nodes import DOWN_AFTER_MS
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.forgotten import how_to_return
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.node_names import why_refused
 from orb.cluster import ServerView, ServiceView, StatusView
-from orb.ids import AppKey, Millis, NodeName, ServiceKey
+from orb.ids import AppKey, Millis, ServiceKey
 from orb.lifecycle import Availability, NodeStatus, ReleaseStatus, TaskState
 from orb.resources import Resources
-from orb.tls_renewal import REMEDY, RENEW, STOP_SERVERS_FIRST, day, ends_soon
 
 PROBLEMS_MAX: Final = 50
 """Problems in one answer; the rest are counted."""
@@ -129,7 +128,7 @@ def _problems(look: Look, views: tuple[ServiceView, ...], wanted: Filter) -> lis
         lambda: _of_refused_agents(look),
         lambda: _of_nodes(look),
         lambda: _of_unheard(look),
-        lambda: _of_expired(look),
+        lambda: expiring_identities.expired(look),
         lambda: problems(look.proxies),
         lambda: unanswered(look.state),
         lambda: mesh.problems(look),
@@ -142,7 +141,7 @@ def _problems(look: Look, views: tuple[ServiceView, ...], wanted: Filter) -> lis
         lambda: _of_majorities(look, views),
         lambda: _of_drains(look),
         lambda: certificates.problems(look),
-        lambda: _of_identities(look),
+        lambda: expiring_identities.expiring(look),
         lambda: _of_clocks(look),
     )
     found: list[tuple[Group, str]] = []
@@ -153,55 +152,6 @@ def _problems(look: Look, views: tuple[ServiceView, ...], wanted: Filter) -> lis
             lines = [f"a part of this status: {reported(error, 'status')}"]
         found += [(of_services.get(find, (str(kind),)), line) for line in lines]
     return shown_first(found, PROBLEMS_MAX)
-
-
-def _of_expired(look: Look) -> Iterator[str]:
-    """Certificates of nodes, people and servers with which no new connection is accepted."""
-    late = {who: at for who, at in _ends(look).items() if at <= look.now}
-    if late:
-        kinds = {who.partition(" ")[0] for who in late}
-        remedy = RENEW + _restarts(look, late)
-        if not kinds <= {"node", "user"}:
-            remedy += f"; {STOP_SERVERS_FIRST}"
-        yield f"{_dated(late, 'expired', 'expired')}, so new connections are refused: {remedy}"
-
-
-def _of_identities(look: Look) -> Iterator[str]:
-    """Certificates of nodes, people and servers that expire soon and would prevent connections."""
-    late = {who: at for who, at in _ends(look).items() if at > look.now and ends_soon(at, look.now)}
-    if late:
-        restarts = _restarts(look, late)
-        yield f"{_dated(late, 'ends', 'end')}: {RENEW + restarts if restarts else REMEDY}"
-
-
-def _restarts(look: Look, late: dict[str, Millis]) -> str:
-    """The end of a remedy for programs of the first release: they keep their former certificate
-    until they restart. Empty if none is among the *late* ones."""
-    version = FIRST_RELEASE.version
-    servers = [one.name for one in look.agreement.members if one.software == FIRST_RELEASE]
-    nodes = [one.name for one in look.state.nodes.values() if one.facts.agent_version == version]
-    old = [
-        *(str(name) for name in servers if f"server {name}" in late),
-        *(f"the agent of {name}" for name in sorted(nodes, key=natural) if f"node {name}" in late),
-    ]
-    return f", then restart {listed(old)} (Orb {version})" if old else ""
-
-
-def _ends(look: Look) -> dict[str, Millis]:
-    found = {who: at for who, at in look.ends.items() if not _is_forgotten(look, who)}
-    for member in look.agreement.members:
-        if member.certificate_ends is not None:
-            found[f"server {member.name}"] = member.certificate_ends
-    return found
-
-
-def _dated(ends: dict[str, Millis], singular: str, plural: str) -> str:
-    """`the certificate of node n1 ends on 2024-05-01`, with one of the two verbs."""
-    names = listed(sorted(ends, key=lambda who: (ends[who], natural(who))))
-    what, verb = (
-        ("certificate", singular) if len(ends) == 1 else ("certificates", f"{plural}, the first")
-    )
-    return f"the {what} of {names} {verb} on {day(min(ends.values()))}"
 
 
 def _of_clocks(look: Look) -> Iterator[str]:
@@ -217,12 +167,6 @@ def _of_clocks(look: Look) -> Iterator[str]:
             f"the time on {listed(found)} differs from the leader's, so `logs --since` may miss "
             "lines: check the clocks of these machines and of the leader"
         )
-
-
-def _is_forgotten(look: Look, who: str) -> bool:
-    """Whether *who* is a node, such as `node n1`, that was removed from the cluster."""
-    kind, _, name = who.partition(" ")
-    return kind == "node" and NodeName(name) not in look.state.nodes
 
 
 def _of_decisions(look: Look) -> Iterator[str]:
