@@ -1,5 +1,6 @@
 """Stores the data of deleted files again when a server stops, because only its memory has it."""
 
+from controlplane.raft.commit_mark import CommitMark
 from controlplane.raft.membership import Membership
 from controlplane.raft.segments import Entry, HardState, Reset
 from controlplane.raft.storage import FIRST_INDEX
@@ -14,21 +15,35 @@ class LostFiles(Membership):
 
     def store_lost_files(self) -> None:
         """Check the files, and replace them if one is lost. It blocks, and the threads for the disk
-        must have ended."""
+        must have ended. Raises StorageDamaged."""
         storage = self.storage
         try:
             if storage.has_other_identity(self.identity):
                 return
             if storage.has_lost_log_file() or storage.snapshots.has_lost_file():
-                self._store_all()
+                self._repair()
                 log.warning("a data file was deleted, replaced or emptied: it was stored again")
             storage.keep_identity(self.identity)
         except (OSError, StorageDamaged) as error:
-            log.error(  # noqa: TRY400 - the reason is enough
-                "a data file was deleted, replaced or emptied, and cannot be stored again",
-                why=str(error),
+            why = error.message if isinstance(error, StorageDamaged) else error
+            raise StorageDamaged(
+                f"a data file was deleted, replaced or emptied, and cannot be stored again: {why}",
                 remedy="put it back; else replace or recover this server: see docs/install.md",
-            )
+            ) from error
+
+    def _repair(self) -> None:
+        """If this breaks off, the mark shows the loss, and `recover` needs the identity."""
+        storage, index = self.storage, self.last_applied
+        mark = CommitMark(index, self.journal.term_at(index) or 0, self.term)
+        former = storage.commit_mark(self.identity)
+        if former.entry >= index and self.journal.term_at(former.entry) == former.term:
+            mark = former
+        confirmed = self.journal.durable_index  # without a term, it does not count as committed
+        storage.require(self.identity, mark if mark.entry == confirmed else CommitMark(confirmed))
+        storage.keep_identity(self.identity)
+        storage.spare_copy()
+        self._store_all()
+        storage.mark_committed(self.identity, mark)
 
     def _store_all(self) -> None:
         """The snapshot comes first: it has most of the data, and the disk may be nearly full."""

@@ -3,6 +3,7 @@
 import asyncio
 from bisect import bisect_left
 from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import closing
 from typing import Final
 
 from controlplane.raft.core import RaftState
@@ -233,6 +234,6 @@ class ClusterLog(Observer):
         self._server.close()
         for worker in self._workers:
             await worker.stop()
-        if self._broken.cancelled():  # after a failure, memory is not trusted
-            self._server.store_lost_files()
-        self._disk.close()
+        with closing(self._disk):
+            if self._broken.cancelled():  # after a failure, memory is not trusted
+                self._server.store_lost_files()

@@ -39,7 +39,7 @@ class Purge(Install):
         """Do the next step: start a new log file, create a snapshot, or delete the old files."""
         saved = self.snapshot.index if self.snapshot else 0
         if self._closed_at is None:
-            self._ask(self.storage.begin_file, self._closed)
+            self._ask(self._close_files, self._closed)
             return
         # A new leader may have shortened the log.
         end = self._closed_at = min(self._closed_at, self.journal.last_index)
@@ -62,6 +62,10 @@ class Purge(Install):
             self.around.wake()
 
         self.around.disk.submit(work, done)
+
+    def _close_files(self) -> int:
+        self.storage.spare_copy()
+        return self.storage.begin_file()
 
     def _closed(self, end: int) -> None:
         self._closed_at = end

@@ -18,14 +18,14 @@ from typing import Annotated, Final
 
 from msgspec import DecodeError, Meta, Struct, ValidationError, msgpack
 
-from controlplane.raft.disk import Disk, Format, is_gone
+from controlplane.raft.data_files import INDEX_MAX, SEGMENT_MAGIC, Remover, Segment
+from controlplane.raft.disk import Disk, Format
 from controlplane.raft.log import Cut
 from orb.errors import StorageDamaged
 
 FORMAT: Final = Format(version=1)
 """The first format version; later ones will need a step to upgrade it. Newer ones are refused."""
 
-SEGMENT_MAGIC: Final = b"ORBLOG\r\n"
 FRAME_MAGIC: Final = b"\xf5Orb"
 _HEADER: Final = struct.Struct("<8sHH8sI")
 _FRAME: Final = struct.Struct("<4sIIQ")
@@ -34,8 +34,7 @@ _GAP: Final = bytes(16)
 there. Zeros that begin within a frame are a lost block."""
 _PREFIX: Final = "log-"
 _NAME: Final = re.compile(r"log-[0-9]{16}")
-_INDEX_MAX: Final = 2**62
-_Count = Annotated[int, Meta(ge=0, le=_INDEX_MAX)]
+_Count = Annotated[int, Meta(ge=0, le=INDEX_MAX)]
 
 
 class Entry(Struct, frozen=True, array_like=True, tag=1):
@@ -87,22 +86,6 @@ class RecoveredLog:
     """Files before a gap, to be deleted if the files after it are enough."""
 
 
-@dataclass(slots=True)
-class _Segment:
-    name: str
-    last_index: int = 0
-    """Its entries after this index, if any, were replaced."""
-    lowest_index: int = _INDEX_MAX
-    """Of all its entries, also the replaced ones."""
-    is_needed: bool = False
-    """Whether it has a frame, and is not being deleted."""
-    written: tuple[bytes, int] = (SEGMENT_MAGIC, 0)
-    """The header and offset of the last write. A copy that has taken the file's name lacks it."""
-
-    def is_lost(self, disk: Disk) -> bool:
-        return is_gone(disk, self.name, SEGMENT_MAGIC) or is_gone(disk, self.name, *self.written)
-
-
 class Segments:
     """The log files of one server. After `load`, all calls come from one thread at a time."""
 
@@ -110,12 +93,13 @@ class Segments:
         self, disk: Disk, segment_bytes: int, salt: Callable[[], bytes], form: Format = FORMAT
     ) -> None:
         self._disk = disk
+        self.remover = Remover(disk)
         self._form = form
         self._version = form.version
         """The format version of the open segment."""
         self._segment_bytes = segment_bytes
         self._new_salt = salt
-        self._segments: list[_Segment] = []
+        self._segments: list[Segment] = []
         self._salt = b""
         self._offset = 0
         self._size = 0
@@ -137,7 +121,7 @@ class Segments:
             if not self._open(name, data, last=last):
                 continue
             self._forget_before_a_hole(name, found)
-            segment = _Segment(name, self._last_index())
+            segment = Segment(name, self._last_index())
             self._segments.append(segment)
             for payload in self._frames(name, data, found, last=last, up_to_gap=up_to_gap):
                 self._take(name, payload, found)
@@ -159,6 +143,14 @@ class Segments:
             one.is_needed and one.is_lost(self._disk) and one.is_needed
             for one in self._segments[:]  # `drop_to` may delete one meanwhile
         )
+
+    def find_copy(self) -> bool:
+        """Whether other log files have taken the place of ours. `drop_to` then removes them too."""
+        if not self.has_lost_file():
+            return False
+        others = sorted(set(self.names()) - {one.name for one in self._segments})
+        self._segments[:0] = map(Segment, others)
+        return bool(others) or any(one.is_replaced(self._disk) for one in self._segments)
 
     def append(self, records: Sequence[Record]) -> None:
         """Write *records* as one frame and sync it; if OSError is raised, nothing has changed."""
@@ -201,7 +193,7 @@ class Segments:
         while len(self._segments) > kept and self._segments[0].last_index <= index:
             self._segments[0].is_needed = False
             with suppress(FileNotFoundError):
-                self._disk.remove(self._segments[0].name)
+                self.remover.remove(self._segments[0].name)
             self._segments.pop(0)
             dropped = True
         if dropped:
@@ -269,7 +261,7 @@ class Segments:
         before = self._last_index()
         if self._segments and self._segments[-1].name == name:
             self._segments.pop()  # it was created before, but nothing could be written to it
-        self._segments.append(_Segment(name, before))
+        self._segments.append(Segment(name, before))
         self._salt, self._offset, self._size = salt, _HEADER.size, size
         self._version = self._form.version
         self._write(hard)
@@ -313,6 +305,8 @@ class Segments:
         self, name: str, data: bytes, found: RecoveredLog, *, last: bool, up_to_gap: bool
     ) -> Iterator[bytes]:
         while (payload := self._frame(data, self._offset, self._sequence + 1)) is not None:
+            header = data[self._offset : self._offset + _FRAME.size]
+            self._segments[-1].written = (header, self._offset)
             self._offset += _FRAME.size + len(payload)
             self._sequence += 1
             yield payload

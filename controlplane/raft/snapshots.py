@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 
 from msgspec import DecodeError, ValidationError, msgpack
 
+from controlplane.raft.data_files import Remover
 from controlplane.raft.disk import Disk, Format, is_gone
 from controlplane.raft.segments import REMEDY
 from orb.errors import StorageDamaged
@@ -87,6 +88,7 @@ class Snapshots:
 
     def __init__(self, disk: Disk, form: Format = FORMAT) -> None:
         self._disk = disk
+        self.remover = Remover(disk)
         self._form = form
         self.keep: frozenset[str] = frozenset()
         """Older files that are kept because they are being sent to another server."""
@@ -172,6 +174,7 @@ class Snapshots:
         try:
             self._disk.sync(name)  # some file systems only find here that they have no room
             info = self.verify(name)
+            self.remover.make_way(info.name)
             self._disk.rename(name, info.name)
         except OSError:
             self._discard(name)
@@ -185,7 +188,7 @@ class Snapshots:
         """Delete all snapshots but the newest and those in `keep`. Raises OSError."""
         for old in self.names()[:-1]:
             if old not in self.keep:
-                self._disk.remove(old)
+                self.remover.remove(old)
 
     def piece(self, info: SnapshotInfo, offset: int, size: int) -> bytes:
         """Part of a snapshot's file, to be sent to another server."""

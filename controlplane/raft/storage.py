@@ -5,6 +5,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 
 from controlplane.raft.commit_mark import CommitMark, marked_log_file, read_mark, write_mark
+from controlplane.raft.data_files import KEPT
 from controlplane.raft.disk import Disk, is_gone
 from controlplane.raft.log import Cut
 from controlplane.raft.segments import (
@@ -24,6 +25,7 @@ logger = Logger("storage")
 
 _OURS = ("log-", "snapshot-")
 """The prefixes of our file names."""
+_BEYOND_ALL_FILES = "log-9999999999999999"
 IDENTITY = "identity"
 IDENTITY_NEW = "identity.tmp"
 FIRST_INDEX = 1
@@ -143,7 +145,7 @@ class Storage:
         """Warn about files that look like ours but are not, such as copies."""
         known = {*self.snapshots.names(), *self._segments.names()}
         for name in self._disk.names():
-            if name.startswith(_OURS) and name not in known:
+            if name.startswith((*_OURS, KEPT)) and name not in known:
                 logger.warning(f"the file {name} in the data folder is ignored: it may be a copy")
 
     def _identity(self) -> str:
@@ -193,9 +195,22 @@ class Storage:
         """Replace that; called by the thread for snapshots. Raises OSError."""
         write_mark(self._disk, identity, mark, self._segments.newest())
 
+    def require(self, identity: str, mark: CommitMark) -> None:
+        """Until the next mark, let `check_files` refuse data that ends before this one, whichever
+        log files exist. Raises OSError."""
+        write_mark(self._disk, identity, mark, _BEYOND_ALL_FILES)
+
     def append(self, records: Sequence[Record]) -> None:
         """Make *records* durable, all or none. Raises OSError."""
         self._segments.append(records)
+
+    def spare_copy(self) -> None:
+        """If a copy has taken the place of the log, keep its files when they become outdated.
+        Called by the thread for the log. Raises OSError."""
+        if self._segments.find_copy():
+            label = self._salt().hex()
+            for files in (self._segments, self.snapshots):
+                files.remover.spare(files.names(), label)
 
     def begin_file(self) -> int:
         """Start a new log file; returns the last index before it. Raises OSError."""
