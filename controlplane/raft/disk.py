@@ -177,6 +177,11 @@ class FolderDisk:
         """Make creations, renames and removals durable."""
         os.fsync(self._descriptor(_ITSELF))
 
+    def close_files(self) -> None:
+        """Close the data files until their next use, which frees the space of deleted ones."""
+        for name in self._open.keys() - {_ITSELF, LOCK}:
+            self._close(name)
+
     def close(self) -> None:
         """Close every file, and the folder."""
         self._folder = _CLOSED

@@ -28,7 +28,10 @@ class LostFiles(Membership):
             why = error.message if isinstance(error, StorageDamaged) else error
             raise StorageDamaged(
                 f"a data file was deleted, replaced or emptied, and cannot be stored again: {why}",
-                remedy="put it back; else replace or recover this server: see docs/install.md",
+                remedy=(
+                    "make room if the disk is full, and put the file back; else replace or "
+                    "recover this server: see docs/install.md"
+                ),
             ) from error
 
     def _repair(self) -> None:

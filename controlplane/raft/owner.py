@@ -236,4 +236,5 @@ class ClusterLog(Observer):
             await worker.stop()
         with closing(self._disk):
             if self._broken.cancelled():  # after a failure, memory is not trusted
+                self._disk.close_files()
                 self._server.store_lost_files()

@@ -180,7 +180,7 @@ class Segments:
 
     def begin(self) -> int:
         """Start a new segment, so that older ones can be deleted; returns their last index."""
-        if self._begun:
+        if self._begun and not self._segments[-1].is_lost(self._disk):
             self._cut_begun()
         self._rotate(0)
         return self._segments[-1].last_index

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from controlplane.raft.commit_mark import COMMITTED, CommitMark, decoded_mark
 from controlplane.raft.log import Role
 from controlplane.raft.messages import Append, RequestVote
 from controlplane.raft.segments import Entry, HardState
@@ -224,3 +225,28 @@ def test_a_running_server_keeps_such_a_backup_too() -> None:
 
 def kept_files(disk: SimDisk) -> dict[str, bytes]:
     return {name.split(".")[1]: disk.read(name) for name in disk.names() if "kept-" in name}
+
+
+async def test_the_repair_holds_no_deleted_file_open(contexts: Contexts, tmp_path: Path) -> None:
+    """On a full disk it needs their space. Here, the mark would go to the deleted file."""
+    log, _ = one_server(contexts, tmp_path, *free_ports(1))
+    log._server.storage.mark_committed(log._server.identity, CommitMark())
+    shutil.copyfile(tmp_path / COMMITTED, tmp_path / "copy").replace(tmp_path / COMMITTED)
+    async with running(log):
+        await log.propose(b"before")
+        files(tmp_path, "log-*")[0].unlink()
+
+    mark = decoded_mark((tmp_path / COMMITTED).read_bytes(), log._server.identity)
+    assert mark.entry == log.status().applied
+
+
+def test_a_deleted_file_with_an_unfinished_write_is_stored_again() -> None:
+    lone = lone_with(OTHER)
+    lone.disk.full = True
+    append(lone, 2, 1, b"\x00newer")
+    lone.disk.remove("log-0000000000000001")
+    lone.disk.full = False
+
+    lone.server.store_lost_files()
+
+    assert Lone(disk=lone.disk).server.journal.last_index == 3
