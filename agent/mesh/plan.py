@@ -111,6 +111,9 @@ class Service:
     is_held: bool = False
     """Its only task is being replaced: if the kernel balances, callers wait instead of being
     refused."""
+    starting: tuple[IPv4Address, ...] = ()
+    """Its own containers on this machine, while the proxy has no task of it. The kernel balances
+    their calls at the *proxied* ports too: their health checks may call the service."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

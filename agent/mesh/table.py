@@ -134,6 +134,7 @@ def _fixed_sets(plan: Plan, zones: "_Zones") -> dict[str, Holder]:
     balanced = (one for one in plan.services if one.by_kernel)
     held = [one.address for one in balanced if one.is_held and not slots(one.backends)]
     guests = (at for at in plan.mixed if not any(at in each for each in plan.ranges))
+    starting = (f"{at} . {one.address}" for one in plan.services for at in one.starting)
     return {
         "inside": _set(NETWORKS, plan.ranges),
         "own": _set(NETWORKS, plan.blocks),
@@ -143,6 +144,7 @@ def _fixed_sets(plan: Plan, zones: "_Zones") -> dict[str, Holder]:
         "free": _set(ADDRESSES, sorted(plan.free or ())),
         "listed": _set(ADDRESSES, sorted(plan.listed or ())),
         "hold": _set(ADDRESSES, held),
+        "starting": _set(PAIRS, starting),
     }
 
 
@@ -157,6 +159,7 @@ def _fixed_chains(plan: Plan) -> dict[str, tuple[str, ...]]:
         **_judging_chains(plan),
         "pre": (
             "type nat hook prerouting priority -105; policy accept;",
+            f"ip saddr . ip daddr @starting {balance}",
             f"{to_proxy} accept",
             balance,
         ),

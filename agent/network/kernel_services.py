@@ -47,6 +47,8 @@ class Reached:
 
     leading: Leading
     blocks: frozenset[str] = frozenset()
+    here: Mapping[ServiceKey, Sequence[str]] = field(default_factory=dict)
+    """All addresses of each service's containers on this machine."""
 
     def has(self, address: str) -> bool:
         """Whether a container is directly reachable."""
@@ -84,13 +86,16 @@ def _service(
             own = f"{key.environment}/{key.app}/"
             shared = (f"{own}{name}" for name in route.networks if name.startswith("/"))
             zones = (*(name for name in zones if name.startswith(own)), *shared)
+    proxied = _proxied(Ports(route))
+    starting = reached.here.get(key, ()) if proxied and not route.targets else ()
     return Service(
         address=address,
         zones=zones,
         by_kernel=True,
-        proxied=_proxied(Ports(route)),
+        proxied=proxied,
         backends=tuple(backends),
         is_held=is_held,
+        starting=tuple(map(IPv4Address, starting)),
     )
 
 

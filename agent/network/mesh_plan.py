@@ -231,7 +231,8 @@ def plan_of(ground: Ground, table: MeshTable, routes: Table | None) -> Plan:
     blocks = _networks(block for name in sorted(on_machine) for block in on_machine[name])
     peers = () if ground.is_alone else _without_shared_keys(tuple(_peers(others, ground.way)))
     zones = tuple(_zones(ground.zones, table))
-    reached = Reached(ground.leading, frozenset(map(str, blocks)) | ground.leading.direct)
+    direct = frozenset(map(str, blocks)) | ground.leading.direct
+    reached = Reached(ground.leading, direct, _by_service(ground.tasks or ()))
     known = without_machines(
         table.ranges,
         machines=(*ground.machines, *(node.part.endpoint for node in others)),
@@ -260,6 +261,13 @@ def plan_of(ground: Ground, table: MeshTable, routes: Table | None) -> Plan:
         listed=frozenset(IPv4Address(one.address) for _, one in callers),
         containers=_some_tasks(routes, peers) if routes else {},
     )
+
+
+def _by_service(tasks: Iterable[OnZone]) -> Mapping[ServiceKey, Sequence[str]]:
+    found: dict[ServiceKey, list[str]] = {}
+    for one in tasks:
+        found.setdefault(one.replica.owner, []).append(one.address)
+    return found
 
 
 def _outer(

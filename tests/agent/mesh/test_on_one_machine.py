@@ -1,10 +1,12 @@
 """Packets that stay on their machine behave as on a plain bridge of the engine."""
 
+from dataclasses import replace
 from ipaddress import IPv4Address
 from pathlib import Path
 
 import pytest
 
+from tests.agent.mesh.answering import PORT
 from tests.agent.mesh.builders import SHOP, a_service, a_zone
 from tests.agent.mesh.cluster import a_cluster
 from tests.agent.mesh.lab import needs_root, python
@@ -45,3 +47,15 @@ def test_multicast_and_broadcast_keep_their_sender(tmp_path: Path) -> None:
         ]
 
     assert found == ["shop1 10.234.1.40"] * 2 + ["news1 10.234.1.72"] * 2
+
+
+def test_only_its_starting_containers_reach_a_service_past_the_proxy(tmp_path: Path) -> None:
+    needs_root()
+    own = IPv4Address("10.234.1.40")
+    service = replace(a_service(SHOP, "shop", own), proxied=(PORT,), starting=(own,))
+    with a_cluster(1, tmp_path) as cluster:
+        cluster.machines[1].add_container("own1", ("br-shop", f"{own}/27"))
+        cluster.put(services=(service,))
+        found = [cluster.ask(caller, SHOP)[0] for caller in ("own1", "shop1", "news1")]
+
+    assert found == ["own1 10.234.1.33", "ECONNREFUSED", "ECONNREFUSED"]
