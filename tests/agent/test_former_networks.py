@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 
 from agent.runtime.containers.body import LABEL_REPLICA, Owner, container_body
+from agent.runtime.containers.callers import asking
 from agent.runtime.containers.engine_dns import ASKED_BESIDE, HIDDEN
 from agent.runtime.containers.former_networks import CUT_OFF, FormerNetworks, translations
-from agent.runtime.containers.tasks import asking
 from agent.runtime.names import Resolver
 from tests.agent.builders import an_assignment
 

@@ -6,10 +6,10 @@ from pathlib import Path
 import pytest
 
 from agent.runtime.containers.body import LABEL_DNS, Owner, container_body
+from agent.runtime.containers.callers import Callers, asking
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.engine_dns import inherited_dns
 from agent.runtime.containers.images import Images
-from agent.runtime.containers.tasks import Callers, asking
 from agent.runtime.names import Caller, MachineDns, Resolver, machine_dns
 from orb.container import Networking
 from tests.agent.builders import an_assignment
@@ -91,7 +91,7 @@ def test_the_node_asks_no_dns_server_after_one_that_may_be_in_the_container(
     callers = Callers(engine, owner, Images(engine))
     networks = {"a": {"NetworkID": "a", "IPAddress": "10.8.0.2"}}
     callers.take([{**body, "NetworkSettings": {"Networks": networks}}])
-    assert callers.known == {"10.8.0.2": Caller(task.replica.owner, asked)}
+    assert callers.known == {"10.8.0.2": Caller(task.replica.owner, asked, task.replica.number)}
 
 
 @pytest.mark.parametrize(

@@ -14,6 +14,7 @@ from agent.runtime.base import ImageStore, LogFile, OutputLine, Running, Runtime
 from agent.runtime.containers.announcements import announce
 from agent.runtime.containers.attachments import Attachment, lead_to_node
 from agent.runtime.containers.body import Owner, as_made, container_body
+from agent.runtime.containers.callers import Callers, asking
 from agent.runtime.containers.cluster_networks import ClusterNetworks
 from agent.runtime.containers.creations import Creations
 from agent.runtime.containers.differing_networks import remark_on_networks, trouble_of
@@ -55,7 +56,7 @@ from agent.runtime.containers.split_networks import split_of
 from agent.runtime.containers.streams import Relayed
 from agent.runtime.containers.taken_ports import Adjust, past_taken_ports
 from agent.runtime.containers.task_slice import define_slice, in_slice
-from agent.runtime.containers.tasks import ENDED, Callers, TaskContainers, asking
+from agent.runtime.containers.tasks import ENDED, TaskContainers
 from agent.runtime.containers.unconnected_networks import UnconnectedNetworks
 from agent.runtime.containers.volume_turns import VolumeTurns
 from agent.runtime.containers.volumes import Volumes
@@ -175,6 +176,7 @@ class DockerRuntime:
             async with (
                 self._removals.on_failure(identity, assignment, was_left=found is not None),
                 self._postgres.alone(identity, written),
+                self.callers.starting(),
             ):
                 await self._networks.connect(identity, networks)
                 run = self._engine.mount if may_need_server(assignment) else self._engine.change
@@ -266,8 +268,7 @@ class DockerRuntime:
         self, task: TaskId, *, tail: int | None, since: Millis | None, follow: bool
     ) -> AsyncIterator[OutputLine]:
         """The output of the container, oldest line first."""
-        known = (self._engine, self._containers, task)
-        return lines_of(*known, tail=tail, since=since, follow=follow)
+        return lines_of(self._engine, self._containers, task, tail=tail, since=since, follow=follow)
 
     async def log_files(self, tasks: Sequence[TaskId]) -> tuple[Sequence[LogFile], Sequence[str]]:
         """The log files that the engine keeps for containers."""

@@ -2,6 +2,8 @@
 
 import asyncio
 import os
+from dataclasses import replace
+from ipaddress import IPv4Address
 from pathlib import Path
 from random import Random
 
@@ -10,9 +12,11 @@ import pytest
 from agent.network.dns_packet import Code, refusal
 from agent.network.dns_server import CONNECTIONS_MAX, DROPPED, FORWARDS_MAX, PORT, Dns
 from agent.network.kept_port import MARK, KeptPort
+from agent.network.names import Names
 from agent.runtime.names import Caller, NoCallers
 from orb.clock import SystemClock
 from orb.ids import ServiceKey
+from tests.agent.network.builders import a_route, a_table
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="port 53 needs root")
 
@@ -188,3 +192,37 @@ def test_the_process_that_keeps_the_port_can_be_found_at_once() -> None:
         kept.end()
 
     assert found == [True] * 200
+
+
+class FormerDatabase(NoCallers):
+    """The address was that of `db` at the last listing."""
+
+    known = {"127.0.0.1": Caller(ServiceKey("default", "shop", "db"), number=1)}  # noqa: RUF012
+    is_current = False
+
+    def __init__(self, service: str) -> None:
+        self._service = service
+
+    async def look(self, address: str) -> Caller | None:  # noqa: ARG002 - there is only one
+        return Caller(ServiceKey("default", "shop", self._service), number=1)
+
+
+@pytest.mark.parametrize(("service", "expected"), [("db", "127.0.0.1"), ("web", "10.210.0.2")])
+async def test_a_container_does_not_inherit_a_name_with_its_address(
+    service: str, expected: str
+) -> None:
+    dns = Dns(ADDRESS, SystemClock(), FormerDatabase(service), Random(1))
+    dns.names = Names(a_table(replace(a_route("db"), is_single=True)), dns.callers.here)
+    await dns.start()
+    running = asyncio.ensure_future(dns.run())
+    asking, asker = await asyncio.get_running_loop().create_datagram_endpoint(
+        Asker, local_addr=("127.0.0.1", 0), remote_addr=(ADDRESS, PORT)
+    )
+    try:
+        asking.sendto(QUESTION[:12] + b"\x02db\0\0\x01\0\x01")
+        async with asyncio.timeout(5):
+            assert str(IPv4Address((await asker.answer)[-4:])) == expected
+    finally:
+        asking.close()
+        dns.end()
+        await running

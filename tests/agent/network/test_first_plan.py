@@ -10,9 +10,9 @@ import pytest
 from agent.network.meshing import NodeMeshing
 from agent.runtime.blocks import Blocks
 from agent.runtime.containers.body import LABEL_REPLICA, LABEL_TASK, Owner
+from agent.runtime.containers.callers import Callers
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.images import Images
-from agent.runtime.containers.tasks import Callers
 from agent.runtime.names import Resolver
 from agent.runtime.zones import LABEL_ZONE
 from tests.agent.network.test_meshing import OnPaper, play, said

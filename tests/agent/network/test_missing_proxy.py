@@ -12,9 +12,9 @@ from agent.network.setup import NO_PROXY, PROXY_FOLDER, ROUTES_FILE, Made, make
 from agent.network.store import DiskRoutes
 from agent.reporter import Reporter
 from agent.runtime.containers.body import Owner
+from agent.runtime.containers.callers import Callers
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.images import Images
-from agent.runtime.containers.tasks import Callers
 from orb.clock import SystemClock
 from tests.agent.network.builders import a_table
 
