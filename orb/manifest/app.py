@@ -27,6 +27,7 @@ from orb.manifest.other_keys import (
     X_ORB_TOP,
     X_ORB_VOLUME,
 )
+from orb.manifest.own_names import warn_of_own_names
 from orb.manifest.relations import completions, link_names, links_in
 from orb.manifest.relative_paths import has_bound_device
 from orb.manifest.service import read_service
@@ -68,6 +69,7 @@ def read_app(name: str, root: Node, profiles: Iterable[str], context: Context) -
     context.awaited = frozenset(awaited)
     services = _services(root, entries, frozenset(profiles), context)
     warn_of_called_host_names(AppSpec(name=name, services=services), context)
+    warn_of_own_names(services, context)
     warn_of_missed_volumes(services, context)
     warn_of_unseen_databases(services, context)
     warn_of_doubled_databases(AppSpec(name=name, services=services), context)

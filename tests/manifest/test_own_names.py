@@ -1,0 +1,60 @@
+"""Warnings about names that do not lead to the container that uses them."""
+
+import pytest
+
+from tests.manifest.loading import loaded
+
+CHECK = "the health check calls 'db', which may not lead to the checked container: "
+LISTEN = "db seems to listen at 'db', which is not the address of its container: "
+
+
+def warnings(folder, **services):
+    lines = "".join(f"  {name}: {{image: i, {text}}}\n" for name, text in services.items())
+    text = f"name: shop\nservices:\n{lines}networks: {{a: , b: }}"
+    return [one.message for one in loaded(folder, text).warnings]
+
+
+@pytest.mark.parametrize(
+    ("text", "start"),
+    [
+        ("healthcheck: {test: 'curl -f http://db:8080/up'}", CHECK),
+        ("healthcheck: {test: 'curl db:8080'}", CHECK),
+        ("healthcheck: {test: [CMD, redis-cli, -h, db, ping]}", CHECK),
+        ("command: run --quiet --bind db", LISTEN),
+        ("command: 'run --listen-peer-urls=http://db:2380'", LISTEN),
+        ("environment: {KAFKA_LISTENERS: 'A://:1,B://db:9092'}", LISTEN),
+    ],
+)
+def test_only_several_replicas_are_warned_of(tmp_path, text, start):
+    others = ("scale: 2", "scale: 1", "scale: 2, hostname: db")
+    assert [warnings(tmp_path, db=f"{text}, {more}") for more in others] == [
+        [f"{start}the service may have several replicas"],
+        [],
+        [],
+    ]
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "healthcheck: {test: 'db check -U db http://db:word@localhost/db'}",
+        "environment: {KAFKA_ADVERTISED_LISTENERS: 'A://db:1', KAFKA_LISTENERS: 'DB://:1'}",
+        "environment: {LDAP_BIND_USER: db}",
+        "command: run --join db",
+    ],
+)
+def test_other_uses_of_the_name_are_not(tmp_path, text):
+    assert warnings(tmp_path, db=f"{text}, scale: 2") == []
+
+
+def test_an_alias_must_belong_to_one_service_on_all_its_networks(tmp_path):
+    text = "healthcheck: {test: 'curl http://db'}, networks: {a: {aliases: [db]}"
+    assert [
+        warnings(tmp_path, x=text + "}"),
+        warnings(tmp_path, x=text + ", b: }"),
+        warnings(tmp_path, x=text + "}", db="networks: [a]"),
+    ] == [
+        [],
+        [f"{CHECK}it has that alias on only some of its networks"],
+        [f"{CHECK}another service has that name too"],
+    ]
