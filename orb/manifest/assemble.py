@@ -13,6 +13,7 @@ from orb.manifest.diagnostics import Place, Problems, did_you_mean, excerpt
 from orb.manifest.dotenv import parse_dotenv
 from orb.manifest.files import Files, is_stream
 from orb.manifest.interpolate import Substitution, interpolate
+from orb.manifest.lost_tags import handed_down, only_inner
 from orb.manifest.merge import merge, without_directives
 from orb.manifest.nodes import Directive, Entry, MapNode, Node, Scalar, describe, is_null, same
 from orb.manifest.other_keys import INCLUDE
@@ -75,7 +76,7 @@ class Assembly:
         if path not in self.parsed:
             text = self.files.read(path, asked_in)
             nodes = [] if text is None else parse(text, str(path), self.problems)
-            self.parsed[path] = [node for node in nodes if isinstance(node, MapNode)]
+            self.parsed[path] = [handed_down(node) for node in nodes if isinstance(node, MapNode)]
             for node in nodes:
                 if not isinstance(node, MapNode):
                     message = f"a manifest must be a map, not {describe(node)}"
@@ -216,7 +217,7 @@ class Assembly:
             return over
         message = f"{excerpt(name)} of `{kind}` is merged into that in {base.key_place}"
         self.problems.note(over.key_place, message)
-        merged = merge(base.node, over.node, (kind, name), self.problems)
+        merged = merge(base.node, only_inner(over.node), (kind, name), self.problems)
         if over.node.directive is not Directive.RESET:  # Compose keeps an included definition
             merged = _with_directives(merged, over.node)
         return Entry(over.key_place, merged)
@@ -262,7 +263,7 @@ class Assembly:
         base = self._extended(base_name, base, others, base_origin, (*stack, here))
         anchor = Anchor(base_origin.folder, origin.folder, is_project=False)
         base = anchor.service(without_directives(base) or base)
-        plain = replace(own, directive=Directive.NONE)
+        plain = only_inner(replace(own, directive=Directive.NONE))
         return _with_directives(merge(base, plain, ("services", name), self.problems), own)
 
     def _recursion_error(self, here: _Step, stack: tuple[_Step, ...]) -> str | None:

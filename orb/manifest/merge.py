@@ -6,7 +6,7 @@ volumes, configs and secrets are merged by their unique part. `!reset` removes a
 replaces it.
 """
 
-from collections.abc import Callable, Hashable, Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Final
 
@@ -39,10 +39,11 @@ def merge(base: Node, over: Node, where: Where, problems: Problems) -> Node:
     """*base* overridden by *over*; if the types do not match, report that and keep *base*."""
     if over.directive is Directive.OVERRIDE or base.directive is Directive.RESET:
         return over
-    if isinstance(over, MapNode) and over.lost:
+    if isinstance(over, MapNode) and over.lost and where:  # Compose ignores those of the top level
         cleared = _cleared(base, lost_tags.as_resets(over.lost), where)
-        if _outcome(base, over, where) != _outcome(cleared, over, where):
-            lost_tags.refuse(over.lost, where, problems)
+        former, present = (_outcome(each, over, where) for each in (base, cleared))
+        if lost_tags.may_apply(over.lost, former, present, where, problems):
+            return merge(cleared, replace(over, lost=None), where, problems)
     return (rule_for(where) or _by_form)(base, over, where, problems)
 
 
@@ -54,17 +55,19 @@ def _cleared(base: Node, resets: Node, where: Where) -> Node:
     if not isinstance(base, MapNode):
         return base
     entries = dict(base.entries)
-    for key, place, inner in pairs(resets):
-        if key in entries:
-            entries[key] = Entry(place, _cleared(entries[key].node, inner, (*where, key)))
+    for key, _, inner in pairs(resets):
+        if inner.directive is Directive.RESET:
+            entries.pop(key, None)
+        elif entry := entries.get(key):
+            entries[key] = replace(entry, node=_cleared(entry.node, inner, (*where, key)))
     return replace(base, entries=entries)
 
 
-def _outcome(base: Node, over: Node, where: Where) -> Hashable:
-    """The meaning of the merged tree. A second merge gives new values their merged notation."""
+def _outcome(base: Node, over: Node, where: Where) -> Node:
+    """The merged tree. A second merge gives new values their merged notation."""
     over = lost_tags.without_lost_tags(over)
-    plain = without_directives(merge(merge(base, over, where, Problems()), over, where, Problems()))
-    return plain and meaning(plain)
+    twice = merge(merge(base, over, where, Problems()), over, where, Problems())
+    return without_directives(twice) or twice
 
 
 def _by_form(base: Node, over: Node, where: Where, problems: Problems) -> Node:

@@ -1,6 +1,7 @@
 """Reads the short form of a manifest with one service: `application`, `image`, `replicas`,
 `port`."""
 
+from dataclasses import replace
 from typing import Final
 
 from orb.manifest.diagnostics import Problems, did_you_mean, excerpt
@@ -45,11 +46,13 @@ def expand(root: MapNode, name: str, problems: Problems) -> MapNode:
             known = [*SHORT_FORM, *SERVICE]
             message = f"{excerpt(key)} is not a key of the short form"
             problems.error(entry.key_place, message, did_you_mean(key, known))
+    if lost := root.lost:
+        lost = replace(lost, paths=frozenset(p for p in lost.paths if p and p[0] not in top))
     _replicas(service, problems)
     _port(service, problems)
     if "volumes" in service and "volumes" not in top:
         top["volumes"] = _declared(service["volumes"])
-    only = MapNode(root.place, service, lost=root.lost)
+    only = MapNode(root.place, service, lost=lost)
     services = MapNode(root.place, {name: Entry(root.place, only)})
     return MapNode(root.place, {**top, "services": Entry(root.place, services)})
 

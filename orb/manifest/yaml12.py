@@ -18,7 +18,7 @@ from typing import Final
 import yaml
 
 from orb.manifest.diagnostics import Place, Problems, excerpt
-from orb.manifest.lost_tags import lost_tags
+from orb.manifest.lost_tags import lost_tags, without_lost_tags
 from orb.manifest.nodes import (
     Directive,
     Entry,
@@ -205,7 +205,7 @@ class _Composer:
             return ListNode(place, tuple(items), directive)
         return self._map(place, depth, directive)
 
-    def _map(self, place: Place, depth: int, directive: Directive) -> MapNode:
+    def _map(self, place: Place, depth: int, directive: Directive) -> Node:
         entries: dict[str, Entry] = {}
         merged: Entry | None = None
         while not isinstance(event := next(self.events), yaml.MappingEndEvent):
@@ -224,7 +224,9 @@ class _Composer:
         lost = lost_tags(entries, merged) if merged else None
         if merged is not None:
             self._merge(entries, merged.node)
-        return MapNode(place, entries, directive, lost)
+        node = MapNode(place, entries, directive, lost)
+        # Compose looks for no tags below another tag.
+        return node if directive is Directive.NONE else without_lost_tags(node)
 
     def _refuse_duplicate(self, name: str, place: Place, first: Entry | None) -> None:
         where = f", first in line {first.key_place.line}" if first else ""
@@ -241,7 +243,7 @@ class _Composer:
         if merged.directive is Directive.RESET and meaning(merged) != ():
             message = "unlike in Compose, `<<` copies these values although they have `!reset`"
             self.problems.warn(merged.place, message, "Remove the values or the tag.")
-        sources = merged.items if isinstance(merged, ListNode) else (merged,)
+        sources = map(without_lost_tags, merged.items) if isinstance(merged, ListNode) else [merged]
         for source in sources:
             if not isinstance(source, MapNode):
                 self.problems.error(source.place, "`<<` can merge only maps")
