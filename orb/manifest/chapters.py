@@ -81,7 +81,7 @@ BINDS: Final = (
     "you may read keeps its owner and permissions. Empty subfolders are not sent: put a",
     "`.gitkeep` into those that the program needs. A folder with a symbolic link, a socket or a",
     "file that you cannot read is not sent at all: it stays a path of the node. `orbctl config`",
-    "prints the content of configs, except for a file that the manifest also declares as a secret.",
+    "prints the content of configs, except for files and folders that a secret names too.",
     "",
     "**Other binds** may contain data, so Orb never converts them, nor a read-only bind of a path",
     "that another service writes to. The service runs only on nodes that have these paths. If no",

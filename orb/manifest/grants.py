@@ -79,8 +79,9 @@ def _note_secret_source(found: Entries, context: Context) -> None:
     file, variable = (found[key].node if key in found else None for key in ("file", "environment"))
     if isinstance(variable, Scalar) and variable.text:
         context.given.secret_variables.add(variable.text)
-    if isinstance(file, Scalar) and (file.text[:1] != "~" or home_folder(context.variables)):
-        context.given.secret_paths.add(str(context.path(file.text)))
+    path = file.text if isinstance(file, Scalar) and not is_null(file) else ""
+    if path and (path[0] != "~" or home_folder(context.variables)):
+        context.given.secret_paths.add(str(context.path(path)))
 
 
 def _refused(node: Node, table: Table, kept: Entries) -> bool:

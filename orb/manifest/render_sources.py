@@ -6,6 +6,7 @@ is written with its source too.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
+from os.path import realpath
 from pathlib import Path
 from typing import Final
 
@@ -102,12 +103,18 @@ def declared_files(app: AppSpec, given: Given | None) -> Mapping[str, Value]:
 def _is_secret_too(config: ConfigSpec, app: AppSpec, given: Given, files: set[_File]) -> bool:
     """Whether its file or variable holds a secret, as when a bound folder contains that of one."""
     source = given.sources.get((FileKind.CONFIG, config.name), Source())
-    if source.path and _identity(source.path) in files:
+    if source.path and files and not files.isdisjoint(_with_folders(source.path)):
         return True
     if source.variable in given.secret_variables:
         return True
     has_text = source != Source() and given.contents.get(config.digest) != b""
     return has_text and any(secret.digest == config.digest for secret in app.secrets)
+
+
+def _with_folders(path: str) -> set[_File]:
+    """A file and the folders above it, before and behind links: a secret may name a folder."""
+    folders = {*Path(path).parents, *Path(realpath(path)).parents}
+    return {_identity(str(each)) for each in (path, *folders)}
 
 
 def _identity(path: str) -> _File:

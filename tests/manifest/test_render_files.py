@@ -106,3 +106,20 @@ def test_nor_is_the_variable_of_a_secret_written_as_a_config(tmp_path: Path, use
         "c": {"environment": "TOKEN"},
         "d": {"content": "shown"},
     }
+
+
+@pytest.mark.parametrize("bound", ["conf", "link", "deep"])
+@pytest.mark.parametrize("named", ["conf", "link/", "''"])
+def test_nor_is_a_file_in_the_folder_of_a_secret(tmp_path: Path, bound: str, named: str) -> None:
+    (tmp_path / "conf/sub").mkdir(parents=True)
+    (tmp_path / "conf/sub/db.txt").write_text("p")
+    (tmp_path / "conf.ini").write_text("shown")
+    (tmp_path / "link").symlink_to("conf")
+    (tmp_path / "deep").symlink_to("conf/sub")
+    body = f"services: {{web: {{image: i, volumes: ['./{bound}:/a:ro', './conf.ini:/b:ro']}}}}\n"
+    found = loaded(tmp_path, body + f"secrets: {{s: {{file: {named}}}}}\n")
+    file = next((tmp_path / bound).rglob("db.txt"))
+    assert declared_files(found.app, found.given)["configs"] == {
+        "conf.ini": {"content": "shown"},
+        "db.txt": {"content": "p"} if named == "''" else {"file": str(file)},
+    }
