@@ -29,7 +29,8 @@ def exclude_clusters(context: Path, dockerfile: str = "") -> None:
         keys = []
         with suppress(PermissionError):  # then the builder cannot read them either
             keys = [each.relative_to(root) for each in (cluster / "certs").rglob("*.pem")]
-        for file in _ignore_files(root, dockerfile):
+        main, *own = _ignore_files(root, dockerfile)
+        for file in (main, *filter(Path.is_file, own)):
             _exclude(root, cluster.relative_to(root), keys, file)
 
 
@@ -41,7 +42,7 @@ def check_links(context: Path, dockerfile: str | None = "") -> None:
         return
     files = _ignore_files(root, dockerfile)
     file = next((each for each in reversed(files) if _for_buildkit(each).is_file()), files[0])
-    if _for_buildkit(file) not in {each.resolve() for each in files}:
+    if _for_buildkit(file) not in {each.resolve() for each in files if each.is_file()}:
         raise Failed(
             f"BuildKit ignores {file}, because the link is absolute or leaves its folder: "
             "`COPY .` would put the keys of the local cluster into the image",
@@ -51,12 +52,12 @@ def check_links(context: Path, dockerfile: str | None = "") -> None:
 
 def _ignore_files(root: Path, dockerfile: str | None) -> list[Path]:
     own = root / f"{dockerfile or 'Dockerfile'}{IGNORE_FILE}"
-    return [root / IGNORE_FILE, *([own] if dockerfile is not None and own.is_file() else [])]
+    return [root / IGNORE_FILE, *([] if dockerfile is None else [own])]
 
 
 def _for_buildkit(file: Path) -> Path:
     """Where links lead for BuildKit, which takes the folder of *file* for `/`."""
-    at = top = file.parent.resolve()
+    at = top = Path(realpath(file.parent))
     left, links = [file.name], 0
     while left and links <= _LINKS_MAX:
         part = left.pop(0)

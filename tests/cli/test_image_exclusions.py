@@ -169,3 +169,13 @@ def test_another_context_behind_a_loop_of_links_stops_no_build(home: Path) -> No
     save(Context(name="old", servers=("127.0.0.1:1",), certificates=home / "loop"))
     exclude_clusters(project)
     assert (project / ".dockerignore").read_text() == ".orb/dev\n"
+
+
+def test_a_broken_link_is_refused_if_it_leads_to_a_file_for_buildkit(home: Path) -> None:
+    project = home / "project"
+    start_in(project / ".orb/dev")
+    (project / "Dockerfile.dockerignore").symlink_to("../shared")
+    exclude_clusters(project)
+    assert refusal(project, "") == ""
+    (project / "shared").write_text("*.log")
+    assert refusal(project, "").startswith(f"BuildKit ignores {project}/Dockerfile.dockerignore")
