@@ -14,7 +14,7 @@ from orb.errors import Conflict
 
 
 @pytest.mark.slow
-def test_it_starts_again_only_on_request(home, orbctl):
+def test_it_starts_again_only_on_request(home, request):
     directory = home / "dev"
     plan = Plan(
         directory=directory,
@@ -36,6 +36,7 @@ def test_it_starts_again_only_on_request(home, orbctl):
             )
             with pytest.raises(Conflict, match=r"(?s)^s1 stays down.*damaged.*remedy=") as raised:
                 asyncio.run(until_healthy(plan, print))
+            orbctl = request.getfixturevalue("orbctl")  # late: it makes clients wait a minute
             status = orbctl("dev", "status", "--dir", str(directory))
             said = status.stderr.partition("\n")[0]
             assert (status.exit_code, said) == (1, f"error: {raised.value.message.splitlines()[0]}")
