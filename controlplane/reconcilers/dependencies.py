@@ -5,7 +5,6 @@ them.
 """
 
 from collections.abc import Iterator
-from dataclasses import replace
 from functools import partial
 
 from controlplane.reconcilers.awaited_replicas import (
@@ -14,6 +13,7 @@ from controlplane.reconcilers.awaited_replicas import (
     is_left_undone,
     was_complete,
 )
+from controlplane.reconcilers.chains_of_work import inherited_needs
 from controlplane.reconcilers.cluster_members import awaited_members, leaves_members_short
 from controlplane.reconcilers.conditions import has_completed, meets
 from controlplane.reconcilers.data_in_use import (
@@ -261,7 +261,7 @@ def _data_of_others_in_use(survey: Survey, ring: Services) -> str | None:
 
 def unmet(survey: Survey, service: Service) -> Iterator[tuple[ServiceKey, str]]:
     """The services for which it still waits, each with the reason."""
-    for dependency in _needs(survey.state, service):
+    for dependency in _needs(survey, service):
         why = _unmet(survey, service, dependency)
         if why is not None:
             yield ServiceKey(*service.key.owner, dependency.service), why
@@ -276,24 +276,14 @@ def unmet(survey: Survey, service: Service) -> Iterator[tuple[ServiceKey, str]]:
         yield place.service.key, f"waits for {place.replica.key.name}, which is down for its update"
 
 
-def _needs(state: State, service: Service) -> list[Dependency]:
-    """Its own dependencies, and the changed ones of the work that it waits for. Work that a release
-    leaves unchanged does not run again, so it does not wait for them itself."""
-    app, found = service.key.owner, list(service.spec.depends_on)
-    seen, changed = set(found), []
-    for link in found:
-        work = state.services.get(ServiceKey(*app, link.service))
-        if work is None or link.condition is not Condition.COMPLETED or not work.is_open:
-            continue
-        for need in work.spec.depends_on:
-            passed = replace(need, required=need.required and link.required)
-            other = state.services.get(ServiceKey(*app, need.service))
-            if other is not None and other.key != service.key and passed not in seen:
-                seen.add(passed)
-                found.append(passed)
-                if not was_complete(state, other):
-                    changed.append(passed)
-    return [*service.spec.depends_on, *changed]
+def _needs(survey: Survey, service: Service) -> Iterator[Dependency]:
+    """Its own dependencies, and those that work passes on. It does not name these, so it does not
+    wait for a server among them whose failures the release tolerates."""
+    yield from service.spec.depends_on
+    for need in inherited_needs(survey, service):
+        other = survey.state.services[ServiceKey(*service.key.owner, need.service)]
+        if need.condition is Condition.COMPLETED or not _is_tolerated(survey, other):
+            yield need
 
 
 def _is_updating(survey: Survey, other: Service) -> bool:
@@ -302,10 +292,14 @@ def _is_updating(survey: Survey, other: Service) -> bool:
         return False
     if was_complete(survey.state, other) or _is_met(survey, other, Condition.HEALTHY):
         return False
+    return not _is_tolerated(survey, other) or leaves_members_short(survey, other)
+
+
+def _is_tolerated(survey: Survey, other: Service) -> bool:
+    """Whether its release goes on without its replicas that are not healthy."""
     places = list(awaited_replicas(survey, other))
     left = [one for one in places if not (one and meets(survey, one, Condition.HEALTHY))]
-    goes_on = is_given_up(survey, other, left, of=len(places))
-    return not goes_on or leaves_members_short(survey, other)
+    return bool(left) and is_given_up(survey, other, left, of=len(places))
 
 
 def _unmet(survey: Survey, service: Service, dependency: Dependency) -> str | None:
@@ -336,7 +330,7 @@ _WORDS = {
 
 def why_work_is_stuck(survey: Survey, service: Service) -> str:
     """Why work that the service waits for cannot complete; else empty."""
-    whys = (_why_it_cannot_complete(survey, service, one) for one in _needs(survey.state, service))
+    whys = (_why_it_cannot_complete(survey, service, one) for one in _needs(survey, service))
     return next(filter(None, whys), "")
 
 

@@ -37,7 +37,7 @@ from controlplane.state.view import View
 from orb.colocation import joined_by
 from orb.ids import AppKey, Millis, NodeName, ReplicaKey, ServiceKey, TaskId
 from orb.lifecycle import Availability, NodeStatus, ReleaseStatus, TaskState
-from orb.spec import Condition, TaskSpec
+from orb.spec import Condition, Dependency, TaskSpec
 from orb.volume_users import taken_over
 
 NO_NODE_MS: Final = Millis(10_000)
@@ -54,6 +54,8 @@ class Survey(TaskSurvey):
     """Caches which services may start no tasks at all, because others take over their data."""
     updates_ahead: dict[AppKey, Mapping[str, str]] = field(default_factory=dict)
     """Caches for each service an update of one with data that it needs, perhaps indirectly."""
+    passed_on: dict[AppKey, Mapping[str, Sequence[Dependency]]] = field(default_factory=dict)
+    """Caches for completed work which changed dependencies it has not waited for."""
     member_links: dict[AppKey, Mapping[str, Sequence[str]]] = field(default_factory=dict)
     """Caches for the members of database clusters which other members they need."""
     exchange_waits: dict[ServiceKey, bool] = field(default_factory=dict)

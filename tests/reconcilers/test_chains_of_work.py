@@ -6,13 +6,13 @@ import pytest
 
 from controlplane.api.look import Filter
 from controlplane.api.rollouts import rollouts
-from controlplane.state.commands import ScaleService
+from controlplane.state.commands import RestartServices, ScaleService
 from orb.lifecycle import ReleaseStatus, TaskState
-from orb.spec import Condition, Dependency, Mode, ServiceSpec
+from orb.spec import Condition, Dependency, FailureAction, Mode, ServiceSpec, UpdateConfig
 from orb.work import Report
 from tests.api.looks import a_look
 from tests.factories import a_service_key, a_service_spec
-from tests.reconcilers.settling import Toy
+from tests.reconcilers.settling import Toy, failed
 from tests.reconcilers.test_one_time import ONCE
 from tests.reconcilers.work import after, end, images
 
@@ -68,3 +68,37 @@ def test_a_database_behind_the_work_is_awaited_only_for_its_update(
     toy.apply_app(a_service_spec("db", replicas=1, image=f"db:{version}"), seed, web(2))
     toy.run(10)
     assert images(toy) == {"db:1", *expected}
+
+
+def test_a_migration_that_the_work_has_skipped_is_not_awaited_again() -> None:
+    toy = Toy()
+    toy.apply_app(job("migrate", 1), job("seed", 1, after("migrate")), web(1))
+    toy.run(2)
+    toy.do(ScaleService(service=a_service_key("migrate"), replicas=0))
+    toy.do(RestartServices(app=a_service_key().owner, services=("seed",)))
+    end(toy, "seed")
+    assert (images(toy), toy.release()) == ({"web:1"}, (3, ReleaseStatus.DONE, ""))
+
+
+def test_a_server_that_the_work_has_waited_for_may_fail_later() -> None:
+    toy, seed = Toy(), job("seed", 1, (Dependency(service="db", condition=Condition.HEALTHY),))
+    toy.apply_app(a_service_spec("db", replicas=1, image="db:1"), seed, web(1))
+    toy.run(2)
+    toy.behaviour = lambda task: (
+        Report(task=task.id, state=TaskState.RUNNING) if task.replica.service == "db" else None
+    )
+    end(toy, "seed")
+    assert images(toy) == {"db:1", "web:1"}
+
+
+def test_tolerated_failures_of_a_server_behind_the_work_hold_up_nothing() -> None:
+    toy, seed = Toy(), job("seed", 1, (Dependency(service="db", condition=Condition.HEALTHY),))
+    toy.apply_app(a_service_spec("db", replicas=1, image="db:1"), seed, web(1))
+    end(toy, "seed")
+    toy.behaviour = lambda task: (
+        failed(task) if (task.replica.service, task.revision) == ("db", 2) else None
+    )
+    update = UpdateConfig(failure_action=FailureAction.CONTINUE)
+    toy.apply_app(a_service_spec("db", replicas=1, image="db:2", update=update), seed, web(2))
+    toy.run(90, 2_000)
+    assert images(toy) == {"db:1", "web:2"}
