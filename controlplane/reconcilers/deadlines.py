@@ -213,7 +213,15 @@ def _interrupted_at(survey: Survey, service: Service, tasks: Sequence[Task]) -> 
     for task in tasks if service.spec.is_job else ():
         has_run = task.served_since is not None or task.started_at is not None
         if has_run and (task.drained or (is_limited and ended_by_itself(task))):
-            yield task.since if task.ended else survey.now
+            yield _ran_until(survey, task)
+
+
+def _ran_until(survey: Survey, task: Task) -> Millis:
+    """A stop counts only for its grace period: it may hang."""
+    if task.state is not TaskState.STOPPING:
+        return task.since if task.ended else survey.now
+    grace_ms = survey.state.spec_of(task).container.stop_ms_max
+    return Millis(min(survey.now, survey.view.jumps.shifted(task.since) + grace_ms))
 
 
 def _has_looked(survey: Survey, task: Task) -> bool:

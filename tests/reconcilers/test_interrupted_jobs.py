@@ -4,10 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from controlplane.state.commands import SetAvailability
+from controlplane.state.commands import ReportTasks, SetAvailability
 from orb.ids import Millis, NodeName
-from orb.lifecycle import Availability, ReleaseStatus
+from orb.lifecycle import Availability, ReleaseStatus, TaskState
 from orb.spec import Mode, RestartCondition, RestartPolicy
+from orb.work import Report
 from tests.factories import a_service_spec
 from tests.reconcilers.settling import Toy
 from tests.reconcilers.test_one_time import ONCE
@@ -60,4 +61,18 @@ def test_a_one_time_task_that_something_else_stops_fails_its_release(exit_code: 
     toy.run(10)
     toy.apply_app(WEB, replace(WORK, restart=ONCE))
     end(toy, "job", exit_code, unseen=True)
+    assert (images(toy), toy.release()) == ({"web:1"}, (3, ReleaseStatus.DONE, ""))
+
+
+def test_the_deadline_ends_a_stop_that_hangs() -> None:
+    toy = beyond_the_deadline(ONCE)
+    node = NodeName(toy.where("job/1")[0])
+    toy.deaf.append(node)
+    toy.do(SetAvailability(node=node, availability=Availability.DRAINING, job_timeout_ms=Millis(0)))
+    toy.run(2)
+    (task,) = toy.state.tasks_at(node)
+    toy.do(ReportTasks(node=node, reports=(Report(task=task.id, state=TaskState.STOPPING),)))
+    toy.run(570, 30_000)
+    assert toy.release() == (2, ReleaseStatus.ROLLING, "")
+    toy.run(150, 30_000)
     assert (images(toy), toy.release()) == ({"web:1"}, (3, ReleaseStatus.DONE, ""))
