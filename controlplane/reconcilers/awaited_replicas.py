@@ -5,9 +5,11 @@ from collections.abc import Iterator
 from controlplane.reconcilers.conditions import has_completed
 from controlplane.reconcilers.replica_tasks import Place, place_of
 from controlplane.reconcilers.survey import Survey
-from controlplane.state.former_revisions import has_been_good, last_done
+from controlplane.state.externals import with_stored_of
+from controlplane.state.former_revisions import last_done
 from controlplane.state.tables import Service, State
 from orb.ids import ReplicaKey
+from orb.lifecycle import ReleaseStatus
 
 
 def awaited_replicas(survey: Survey, service: Service) -> Iterator[Place | None]:
@@ -44,9 +46,19 @@ def is_left_undone(survey: Survey, work: Service) -> bool:
     """Whether a new version of global *work* has completed nowhere, and all its nodes are closed.
     Work that suits no node has nothing to do."""
     state = survey.state
-    if not has_no_open_node(survey, work) or has_been_good(state, work.key, work.spec):
+    if not has_no_open_node(survey, work) or _is_former_version(state, work):
         return False
     places = (place_of(state, work, replica.key) for replica in state.replicas_in(work.key))
     if any(place and has_completed(place) for place in places):
         return False
     return any(survey.belongs_on(work, name) for name in state.nodes)
+
+
+def _is_former_version(state: State, work: Service) -> bool:
+    """Whether a good release had it, apart from stored secrets: these do not repeat work."""
+    return any(
+        one.name == work.spec.name and one.task.runs_as(with_stored_of(good.spec, work.spec).task)
+        for good in state.releases[work.key.owner].values()
+        if good.status is ReleaseStatus.DONE
+        for one in good.spec.services
+    )

@@ -6,11 +6,14 @@ import pytest
 
 from controlplane.api.look import Filter
 from controlplane.api.rollouts import rollouts
+from controlplane.state.commands import ApplyApp
+from orb.contents import FileKind
 from orb.lifecycle import Availability, ReleaseStatus
 from orb.spec import Mode, ServiceSpec
 from tests.api.looks import a_look
-from tests.factories import a_service_spec
+from tests.factories import a_grant, a_service_spec, an_app_with_files, with_files
 from tests.reconcilers.settling import Toy
+from tests.reconcilers.test_new_secrets import served, set_secret
 from tests.reconcilers.test_one_time import ONCE
 from tests.reconcilers.work import after, end, images
 
@@ -83,3 +86,17 @@ def test_a_drained_node_holds_up_no_other_release(
     toy.apply_app(*services)
     toy.run(60, 2_000)
     assert toy.release() == (2, ReleaseStatus.DONE, "")
+
+
+def test_a_new_stored_secret_does_not_wait_for_a_job_without_a_node() -> None:
+    toy, secret = Toy(), a_grant("pass", b"", kind=FileKind.SECRET, target="/run/secrets/pass")
+    set_secret(toy, b"old")
+    for version in (1, 2):
+        services = (with_files(one, secret) for one in (job(version), web(1)))
+        app = an_app_with_files(*services, external=("pass",))
+        toy.do(ApplyApp(environment="default", spec=app))
+        end(toy, "job")
+        toy.set_availability("n1", Availability.DRAINING)
+    set_secret(toy, b"new")
+    toy.run(60, 2_000)
+    assert (served(toy), toy.release()) == ([3], (3, ReleaseStatus.DONE, ""))
