@@ -1,7 +1,7 @@
 """Remembers completed work that a release has removed, so that going back does not repeat it: it
 may have been a task that empties a database or restores a dump."""
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import replace
 from itertools import pairwise
 from typing import Final
@@ -41,9 +41,11 @@ def remember_earlier(state: State) -> None:
                 kept[number] = replace(kept[number], removed_work=names)
 
 
-def left_out(state: State, then: Release, spec: AppSpec) -> AppSpec:
-    """*spec*, which restores the release *then*, without such work that no other service needs."""
-    removed = _removed_since(state, then)
+def left_out(state: State, then: Release, spec: AppSpec, named: Collection[str] = ()) -> AppSpec:
+    """*spec*, which restores the release *then*, without such work that no other service needs.
+    If only *named* services return, these stay, and some may come from earlier releases."""
+    kept = state.releases[then.app]
+    removed = _removed_since(state, kept[min(kept)] if named else then).difference(named)
     gone = {name for name in removed if ServiceKey(*then.app, name) not in state.services}
     known = diffs.by_name(spec)
     wanted = (name for name, one in known.items() if name not in gone or _is_server(one))
@@ -93,10 +95,12 @@ def _is_server(spec: ServiceSpec) -> bool:
     return not spec.is_job and (restarts or serves)
 
 
-def notes(then: Release, spec: AppSpec) -> Iterator[str]:
+def notes(state: State, then: Release, spec: AppSpec) -> Iterator[str]:
     """Messages about the services of *then* that are left out of *spec*."""
     for name in _missing(then, spec):
-        how = f"`orbctl undo {then.app.app} {name} {then.number}` runs it again"
+        had = (n for n, one in state.releases[then.app].items() if name in diffs.by_name(one.spec))
+        number = max((n for n in had if n <= then.number), default=then.number)
+        how = f"`orbctl undo {then.app.app} {name} {number}` runs it again"
         yield f"{name} is left out: it had completed before it was removed; {how}"
 
 

@@ -98,8 +98,8 @@ def _restore(
         return Refused(complete)
     found = replace(found, spec=complete)
     spec = undone_spec(state, command, found)
-    spec = spec if command.services else removed_work.left_out(state, found, spec)
-    work = tuple(removed_work.notes(found, spec))
+    spec = removed_work.left_out(state, found, spec, command.services)
+    work = tuple(removed_work.notes(state, found, spec))
     refused = objections.to_spec(state, command.app, spec, command.reason)
     if not refused and command.services:
         refused = _why_not_alone(spec, now, state.releases[now.app][found.number])

@@ -18,6 +18,7 @@ from tests.api.looks import a_look
 from tests.factories import a_grant, a_service_spec, an_app_with_files, with_files
 from tests.reconcilers.settling import Toy
 from tests.reconcilers.test_one_time import ONCE
+from tests.reconcilers.work import after
 from tests.state.test_rollouts import do
 
 SHOP = AppKey("default", "shop")
@@ -157,3 +158,23 @@ def test_its_files_are_left_out_with_it() -> None:
     toy.apply_app(WEB)
     toy.run(60)
     assert do(toy.state, UndoRelease(app=SHOP)) == Applied(number=2, changed=False, details=(NOTE,))
+
+
+@pytest.mark.parametrize("names", [("web",), ("web", "other")])
+def test_an_undo_of_a_service_leaves_out_what_only_its_database_needed(
+    names: tuple[str, ...],
+) -> None:
+    toy, db, other = a_toy(), a_service_spec("db"), a_service_spec("other")
+    needs = (Dependency(service="db", condition=Condition.STARTED),)
+    new = a_service_spec(image="app:v2", depends_on=needs)
+    for services in (
+        (JOB, replace(db, depends_on=after("seed")), replace(WEB, depends_on=needs), other),
+        (db, new, other),
+        (db, new, replace(other, restart=ONCE)),
+    ):
+        toy.apply_app(*services)
+        toy.run(60, 2_000)
+    answer = do(toy.state, UndoRelease(app=SHOP, services=names))
+    assert isinstance(answer, Applied)
+    expected = dict.fromkeys(("db", "web", "other"), "app:v1")
+    assert (images(toy), NOTE in answer.details) == (expected, True)
