@@ -41,13 +41,18 @@ def check_links(context: Path, dockerfile: str | None = "") -> None:
     if not any(_clusters_in(root)):
         return
     files = _ignore_files(root, dockerfile)
-    file = next((each for each in reversed(files) if _for_buildkit(each).is_file()), files[0])
-    if _for_buildkit(file) not in {each.resolve() for each in files if each.is_file()}:
-        raise Failed(
-            f"BuildKit ignores {file}, because the link is absolute or leaves its folder: "
-            "`COPY .` would put the keys of the local cluster into the image",
-            remedy="replace the link with a copy of the file",
-        )
+    file = next((each for each in reversed(files) if _for_buildkit(each)[0].is_file()), files[0])
+    target, names = _for_buildkit(file)
+    if target not in {each.resolve() for each in files if each.is_file()}:
+        fault = f"ignores {file}, because the link is absolute or leaves its folder"
+    elif any(map(_SPECIAL.search, names)):  # it takes them for patterns
+        fault = f"may ignore {file}, because the link has special characters"
+    else:
+        return
+    raise Failed(
+        f"BuildKit {fault}: `COPY .` would put the keys of the local cluster into the image",
+        remedy="replace the link with a copy of the file",
+    )
 
 
 def _ignore_files(root: Path, dockerfile: str | None) -> list[Path]:
@@ -55,10 +60,12 @@ def _ignore_files(root: Path, dockerfile: str | None) -> list[Path]:
     return [root / IGNORE_FILE, *([] if dockerfile is None else [own])]
 
 
-def _for_buildkit(file: Path) -> Path:
-    """Where links lead for BuildKit, which takes the folder of *file* for `/`."""
+def _for_buildkit(file: Path) -> tuple[Path, list[str]]:
+    """Where links lead for BuildKit, which takes the folder of *file* for `/`, and the names in
+    these links."""
     at = top = Path(realpath(file.parent))
     left, links = [file.name], 0
+    names: list[str] = []
     while left and links <= _LINKS_MAX:
         part = left.pop(0)
         if part.startswith("/"):
@@ -66,10 +73,12 @@ def _for_buildkit(file: Path) -> Path:
         elif part == "..":
             at = top if at == top else at.parent
         elif (at / part).is_symlink():
-            left, links = [*(at / part).readlink().parts, *left], links + 1
+            parts = (at / part).readlink().parts
+            names += parts
+            left, links = [*parts, *left], links + 1
         else:
             at /= part
-    return at
+    return at, names
 
 
 def _clusters_in(root: Path) -> Iterator[Path]:

@@ -179,3 +179,16 @@ def test_a_broken_link_is_refused_if_it_leads_to_a_file_for_buildkit(home: Path)
     assert refusal(project, "") == ""
     (project / "shared").write_text("*.log")
     assert refusal(project, "").startswith(f"BuildKit ignores {project}/Dockerfile.dockerignore")
+
+
+@pytest.mark.parametrize("name", ["i[1]", "i\\1", "!i", "i ", "a[1]/i"])
+def test_a_link_is_refused_if_buildkit_takes_its_target_for_a_pattern(home: Path, name) -> None:
+    project = home / "project [1]"
+    start_in(project / ".orb/dev")
+    (project / name).parent.mkdir(exist_ok=True)
+    (project / ".dockerignore").symlink_to(name)
+    exclude_clusters(project)
+    assert refusal(project, "") == (
+        f"BuildKit may ignore {project}/.dockerignore, because the link has special characters: "
+        "`COPY .` would put the keys of the local cluster into the image"
+    )
