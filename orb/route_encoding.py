@@ -18,7 +18,6 @@ def encoded(route: Route) -> types_pb2.Route:
         on_node=route.on_node,
         on_demand=route.on_demand,
         counts_requests=route.counts_requests,
-        is_single=route.is_single,
         listens=[
             types_pb2.Listen(
                 target=one.target,

@@ -161,8 +161,6 @@ class Route:
     counts_requests: bool = False
     """Its requests are counted for autoscaling or rollouts. So they go through proxies, unless the
     manifest says that a port is not for HTTP."""
-    is_single: bool = False
-    """It has at most replica 1, and does not scale beyond that by itself."""
     on_node: bool = False
     """Its containers use their node's network and listen there at every address: a proxy that
     listens at the service's address would prevent their start."""

@@ -196,13 +196,6 @@ class ServiceSpec:
         return self.mode in _GLOBAL
 
     @property
-    def is_single(self) -> bool:
-        """It has at most one replica, and does not scale beyond that by itself."""
-        scaling = self.autoscale
-        limits = (scaling.most, *(one.most or 0 for one in scaling.schedule)) if scaling else ()
-        return not self.is_global and max((self.replicas, *limits)) <= 1
-
-    @property
     def is_job(self) -> bool:
         """Its tasks are meant to end with 0."""
         return self.mode in _JOBS

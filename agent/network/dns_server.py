@@ -11,7 +11,6 @@ from typing import Final, cast
 
 from agent.network.dns_packet import (
     QUESTION_BYTES_MAX,
-    Answer,
     Code,
     has_failed,
     read_question,
@@ -35,8 +34,6 @@ FORWARDS_MAX: Final = 1_000
 FORWARD_SECONDS: Final = 2.0
 """The time limit of one resolver of the node; then the next one is asked."""
 ROUNDS_MAX: Final = 2
-CONFIRM_SECONDS: Final = 2.0
-"""The time for the engine to confirm who has an address; then the last known container counts."""
 CONNECTIONS_MAX: Final = 200
 """TCP connections of one service at the same time; a further one is closed."""
 CONNECTION_SECONDS: Final = 10.0
@@ -143,14 +140,8 @@ class Dns:
         question = read_question(data)
         if question is None or self.names is None or sender not in self.callers.known:
             return b""
-        answer = self.names.answer_to(question, self.callers.known[sender], sender)
-        if answer is None or self._is_doubtful(answer, sender):
-            return b""
-        return write_answer(question, answer, ZONE, UDP_BYTES_MAX)
-
-    def _is_doubtful(self, answer: Answer, sender: str) -> bool:
-        """A new container with the address of an ended `db` must not take itself for `db`."""
-        return answer.addresses == (sender,) and not self.callers.is_current
+        answer = self.names.answer(question, _service(self.callers.known[sender]))
+        return b"" if answer is None else write_answer(question, answer, ZONE, UDP_BYTES_MAX)
 
     async def _reply(self, data: bytes, sender: tuple[str, int], owner: Owner) -> None:
         try:
@@ -173,12 +164,7 @@ class Dns:
         known = self.callers.known
         caller = known[sender] if sender in known else await self.callers.look(sender)
         if question is not None and self.names is not None:
-            answer = self.names.answer_to(question, caller, sender)
-            if answer is not None and self._is_doubtful(answer, sender):
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(CONFIRM_SECONDS):
-                        caller = await self.callers.look(sender)
-                answer = self.names.answer_to(question, caller, sender)
+            answer = self.names.answer(question, _service(caller))
             if answer is not None:
                 return write_answer(question, answer, ZONE, bytes_max)
         if len(data) < 12:

@@ -15,9 +15,8 @@ from typing import Final
 
 from agent.network.dns_packet import Answer, Code, Kind, Question, Service
 from agent.network.layout import Place, address_of
-from agent.network.own_names import is_own_name, leads_to_itself
 from agent.network.route_table import Table
-from agent.runtime.names import Caller, lasting_mark, lasting_name
+from agent.runtime.names import lasting_mark, lasting_name
 from orb.container import DEFAULT_NETWORK
 from orb.ids import AppKey, ReplicaKey, ServiceKey
 from orb.placeholders import SLOT_IN_NAMES
@@ -106,20 +105,6 @@ class Names:
                 for network in filter(_is_shared, route.networks):
                     place = (key.environment, network, name.lower())
                     self._shared.setdefault(place, []).append(key)
-
-    def answer_to(self, question: Question, caller: Caller | None, sender: str) -> Answer | None:
-        """The answer for the address *sender*. A container asks from the address of its default
-        route, where connections to its service arrive too."""
-        asker = caller.service if caller else None
-        answer = self.answer(question, asker)
-        route = self._table.routes.get(asker) if asker else None
-        if caller and route and answer and is_own_name(question.name, route):
-            # Other services may have the name too: members of a cluster find each other that way.
-            is_only = answer.addresses == (address_of(self._table.network, route.place),)
-            is_balanced = self._by_kernel() and bool(self._members(route.service, asker))
-            if is_only and leads_to_itself(route, caller.number, is_balanced=is_balanced):
-                return Answer(addresses=(sender,))
-        return answer
 
     def answer(self, question: Question, asker: ServiceKey | None) -> Answer | None:
         """The answer to a question; None: it is not a service name, so other resolvers must be

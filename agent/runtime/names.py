@@ -54,8 +54,6 @@ class Caller:
     resolvers: tuple[str, ...] | None = None
     """The container's own resolvers that the node asks for names that are not services; None: those
     of the node."""
-    number: int = 0
-    """The number of its replica."""
 
 
 class Callers(Protocol):
@@ -64,11 +62,6 @@ class Callers(Protocol):
     @property
     def known(self) -> Mapping[str, Caller | None]:
         """Known addresses; None: no container of ours."""
-        ...
-
-    @property
-    def is_current(self) -> bool:
-        """Whether no container can have got a known address meanwhile."""
         ...
 
     async def look(self, address: str) -> Caller | None:
@@ -94,7 +87,6 @@ class NoCallers:
     """For nodes without containers: callers must use full service names."""
 
     known: Mapping[str, Caller | None] = _Strangers()
-    is_current = True
 
     async def look(self, address: str) -> Caller | None:  # noqa: ARG002 - part of the interface
         """None."""

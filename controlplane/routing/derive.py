@@ -71,7 +71,6 @@ def route_of(state: State, key: ServiceKey, moved: MovedEntryPoints | None = Non
         on_node=_is_on_node(state, service),
         on_demand=service.spec.autoscale is not None and service.spec.autoscale.may_be_none,
         counts_requests=_counts_requests(service.spec),
-        is_single=service.spec.is_single,
         listens=_listens(state, service, left, kept, detours),
         rules=tuple(_rules(state, service, left, kept, detours)),
         targets=targets,

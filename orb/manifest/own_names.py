@@ -1,7 +1,7 @@
 """Warns if a service uses one of its names as the address of its container, and it is not."""
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from typing import Final
 
 from orb.manifest.context import Context
@@ -21,38 +21,26 @@ _ADDRESS: Final = re.compile(r"([\w.-]++)(?!://)")
 def warn_of_own_names(services: Sequence[ServiceSpec], context: Context) -> None:
     """Warn of health checks that call such a name, and of programs that listen at one."""
     for service in services:
-        container = service.task.container
-        for name, why in dict(_common_names(service, services)).items():
-            if name in _checked(service):
-                context.problems.warn(
-                    context.place(("services", service.name, "healthcheck")),
-                    f"the health check calls {excerpt(name)}, which may not lead to the checked "
-                    f"container: {why}",
-                    "Call `localhost`.",
-                )
-            if name in _listened(container):
-                context.problems.warn(
-                    context.place(("services", service.name)),
-                    f"{service.name} seems to listen at {excerpt(name)}, which is not the address "
-                    f"of its container: {why}",
-                    "Listen at `0.0.0.0`.",
-                )
+        names = _names(service) - _in_hosts_file(service.task.container)
+        for name in sorted(names & _checked(service)):
+            context.problems.warn(
+                context.place(("services", service.name, "healthcheck")),
+                f"the health check calls {excerpt(name)}, which leads to the service: it may "
+                "reach another container, or none after a crash",
+                "Call `localhost`.",
+            )
+        for name in sorted(names & _listened(service.task.container)):
+            context.problems.warn(
+                context.place(("services", service.name)),
+                f"{service.name} seems to listen at {excerpt(name)}, which is the address of the "
+                "service and not of its container",
+                f"Listen at `0.0.0.0`, or set `hostname: {name}`.",
+            )
 
 
-def _common_names(service: ServiceSpec, app: Sequence[ServiceSpec]) -> Iterator[tuple[str, str]]:
-    """The used names that lead to the address of a service, each with the reason."""
-    container = service.task.container
-    in_file = (re.split("[:=]", host)[0] for host in container.networking.extra_hosts)
-    used = (_checked(service) | _listened(container)) - {container.hostname.lower(), *in_file}
-    for name in sorted(used & _names(service)):
-        endpoints = container.networking.endpoints
-        networks = sum(name in map(str.lower, one.aliases) for one in endpoints)
-        if not service.is_single:
-            yield name, "the service may have several replicas"
-        elif any(name in _names(other) for other in app if other is not service):
-            yield name, "another service has that name too"
-        elif name != service.name.lower() and networks < len(container.networks):
-            yield name, "it has that alias on only some of its networks"
+def _in_hosts_file(container: ContainerSpec) -> set[str]:
+    extra = (re.split("[:=]", host.lower())[0] for host in container.networking.extra_hosts)
+    return {container.hostname.lower(), *extra}
 
 
 def _names(service: ServiceSpec) -> set[str]:

@@ -1200,7 +1200,7 @@ class Rule(_message.Message):
     def __init__(self, host: _Optional[str] = ..., path: _Optional[str] = ..., target: _Optional[int] = ..., certificate: _Optional[str] = ..., challenge: _Optional[str] = ..., sticky: _Optional[bool] = ..., strip: _Optional[bool] = ..., awaits_certificate: _Optional[bool] = ..., detours: _Optional[_Iterable[_Union[Detour, _Mapping]]] = ...) -> None: ...
 
 class Route(_message.Message):
-    __slots__ = ("service", "place", "names", "listens", "rules", "targets", "networks", "on_node", "on_demand", "counts_requests", "aliases", "is_single")
+    __slots__ = ("service", "place", "names", "listens", "rules", "targets", "networks", "on_node", "on_demand", "counts_requests", "aliases")
     SERVICE_FIELD_NUMBER: _ClassVar[int]
     PLACE_FIELD_NUMBER: _ClassVar[int]
     NAMES_FIELD_NUMBER: _ClassVar[int]
@@ -1212,7 +1212,6 @@ class Route(_message.Message):
     ON_DEMAND_FIELD_NUMBER: _ClassVar[int]
     COUNTS_REQUESTS_FIELD_NUMBER: _ClassVar[int]
     ALIASES_FIELD_NUMBER: _ClassVar[int]
-    IS_SINGLE_FIELD_NUMBER: _ClassVar[int]
     service: ServiceKey
     place: int
     names: _containers.RepeatedScalarFieldContainer[str]
@@ -1224,8 +1223,7 @@ class Route(_message.Message):
     on_demand: bool
     counts_requests: bool
     aliases: _containers.RepeatedCompositeFieldContainer[Alias]
-    is_single: bool
-    def __init__(self, service: _Optional[_Union[ServiceKey, _Mapping]] = ..., place: _Optional[int] = ..., names: _Optional[_Iterable[str]] = ..., listens: _Optional[_Iterable[_Union[Listen, _Mapping]]] = ..., rules: _Optional[_Iterable[_Union[Rule, _Mapping]]] = ..., targets: _Optional[_Iterable[_Union[Target, _Mapping]]] = ..., networks: _Optional[_Iterable[str]] = ..., on_node: _Optional[bool] = ..., on_demand: _Optional[bool] = ..., counts_requests: _Optional[bool] = ..., aliases: _Optional[_Iterable[_Union[Alias, _Mapping]]] = ..., is_single: _Optional[bool] = ...) -> None: ...
+    def __init__(self, service: _Optional[_Union[ServiceKey, _Mapping]] = ..., place: _Optional[int] = ..., names: _Optional[_Iterable[str]] = ..., listens: _Optional[_Iterable[_Union[Listen, _Mapping]]] = ..., rules: _Optional[_Iterable[_Union[Rule, _Mapping]]] = ..., targets: _Optional[_Iterable[_Union[Target, _Mapping]]] = ..., networks: _Optional[_Iterable[str]] = ..., on_node: _Optional[bool] = ..., on_demand: _Optional[bool] = ..., counts_requests: _Optional[bool] = ..., aliases: _Optional[_Iterable[_Union[Alias, _Mapping]]] = ...) -> None: ...
 
 class Alias(_message.Message):
     __slots__ = ("name", "networks")

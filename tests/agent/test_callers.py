@@ -44,17 +44,3 @@ def test_a_new_container_may_have_the_address_of_a_stranger() -> None:
     assert run(callers.look("10.0.0.5")) is None
     callers.take([])
     assert "10.0.0.5" not in callers.known
-
-
-def test_a_known_address_is_looked_up_again_only_once_a_container_starts() -> None:
-    callers = Listed(late=1)
-    callers.take([CONTAINER])
-
-    async def listings() -> tuple[int, int]:
-        await callers.look("10.0.0.5")
-        before = callers.asked
-        async with callers.starting():
-            await callers.look("10.0.0.5")
-        return before, callers.asked
-
-    assert run(listings()) == (0, 1)

@@ -91,7 +91,7 @@ def test_the_node_asks_no_dns_server_after_one_that_may_be_in_the_container(
     callers = Callers(engine, owner, Images(engine))
     networks = {"a": {"NetworkID": "a", "IPAddress": "10.8.0.2"}}
     callers.take([{**body, "NetworkSettings": {"Networks": networks}}])
-    assert callers.known == {"10.8.0.2": Caller(task.replica.owner, asked, task.replica.number)}
+    assert callers.known == {"10.8.0.2": Caller(task.replica.owner, asked)}
 
 
 @pytest.mark.parametrize(

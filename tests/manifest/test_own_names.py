@@ -4,8 +4,11 @@ import pytest
 
 from tests.manifest.loading import loaded
 
-CHECK = "the health check calls 'db', which may not lead to the checked container: "
-LISTEN = "db seems to listen at 'db', which is not the address of its container: "
+CHECK = (
+    "the health check calls 'db', which leads to the service: it may reach another container, "
+    "or none after a crash"
+)
+LISTEN = "db seems to listen at 'db', which is the address of the service and not of its container"
 
 
 def warnings(folder, **services):
@@ -15,7 +18,7 @@ def warnings(folder, **services):
 
 
 @pytest.mark.parametrize(
-    ("text", "start"),
+    ("text", "message"),
     [
         ("healthcheck: {test: 'curl -f http://db:8080/up'}", CHECK),
         ("healthcheck: {test: 'curl db:8080'}", CHECK),
@@ -25,11 +28,11 @@ def warnings(folder, **services):
         ("environment: {KAFKA_LISTENERS: 'A://:1,B://db:9092'}", LISTEN),
     ],
 )
-def test_only_several_replicas_are_warned_of(tmp_path, text, start):
+def test_the_name_is_warned_of_unless_it_is_the_host_name(tmp_path, text, message):
     others = ("scale: 2", "scale: 1", "scale: 2, hostname: db")
     assert [warnings(tmp_path, db=f"{text}, {more}") for more in others] == [
-        [f"{start}the service may have several replicas"],
-        [],
+        [message],
+        [message],
         [],
     ]
 
@@ -47,14 +50,6 @@ def test_other_uses_of_the_name_are_not(tmp_path, text):
     assert warnings(tmp_path, db=f"{text}, scale: 2") == []
 
 
-def test_an_alias_must_belong_to_one_service_on_all_its_networks(tmp_path):
-    text = "healthcheck: {test: 'curl http://db'}, networks: {a: {aliases: [db]}"
-    assert [
-        warnings(tmp_path, x=text + "}"),
-        warnings(tmp_path, x=text + ", b: }"),
-        warnings(tmp_path, x=text + "}", db="networks: [a]"),
-    ] == [
-        [],
-        [f"{CHECK}it has that alias on only some of its networks"],
-        [f"{CHECK}another service has that name too"],
-    ]
+def test_an_alias_counts_too(tmp_path):
+    text = "healthcheck: {test: 'curl http://db'}, networks: {a: {aliases: [db]}}"
+    assert warnings(tmp_path, x=text) == [CHECK]

@@ -1,8 +1,7 @@
 """Lets containers ask the DNS of their node, and finds the one that asks by its address."""
 
 import asyncio
-from collections.abc import AsyncIterator, Iterable, Mapping
-from contextlib import asynccontextmanager
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Any, Final
 
@@ -58,25 +57,9 @@ class Callers:
         self._owner = owner
         self._lock = asyncio.Lock()
         self._looked_at = -LOOK_SECONDS_MIN
-        self._begun = self._ended = self._listed = 0
-        """The starts that have begun, have ended, and had ended before the last listing."""
         self._here: dict[ServiceKey, dict[int, str]] = {}
         self.known: Mapping[str, Caller | None] = {}
         """Known addresses; None: no container of ours."""
-
-    @property
-    def is_current(self) -> bool:
-        """Whether no container can have got a known address since the last listing."""
-        return self._listed == self._begun
-
-    @asynccontextmanager
-    async def starting(self) -> AsyncIterator[None]:
-        """Surrounds the start of a container."""
-        self._begun += 1
-        try:
-            yield
-        finally:
-            self._ended += 1
 
     def here(self, service: ServiceKey) -> Mapping[int, str]:
         """The container addresses of a service, by replica number."""
@@ -84,11 +67,10 @@ class Callers:
 
     async def look(self, address: str) -> Caller | None:
         """Look up a container again; None: it is not ours, or the engine does not answer."""
-        loop = asyncio.get_running_loop()
-        asked_at = loop.time()
         async with self._lock:
+            loop = asyncio.get_running_loop()
             for _ in range(LOOKS):  # the engine lists a container a little after its first question
-                if address in self.known and (self.is_current or self._looked_at >= asked_at):
+                if address in self.known:
                     break
                 await asyncio.sleep(self._looked_at + LOOK_SECONDS_MIN - loop.time())
                 self._looked_at = loop.time()
@@ -106,7 +88,6 @@ class Callers:
 
     async def refresh(self) -> None:
         """Update all entries; they stay unchanged while the engine does not answer."""
-        ended = self._ended
         try:
             api = await self._engine.connect()
             label = f"{LABEL_CLUSTER}={self._owner.cluster}"
@@ -115,7 +96,6 @@ class Callers:
             ours = [each for each in found if not await has_labels_of_image(each, *known)]
         except RuntimeFailure:
             return
-        self._listed = ended
         self.take(ours)
 
     def take(self, containers: list[Mapping[str, Any]]) -> None:
@@ -131,7 +111,7 @@ class Callers:
             ours.append((replica, TaskId(int(labels[LABEL_TASK])), container))
             resolvers = _resolvers_of(container)
             for address in addresses_of(container):
-                known[address] = Caller(replica.owner, resolvers, replica.number)
+                known[address] = Caller(replica.owner, resolvers)
                 here.setdefault(replica.owner, {}).setdefault(replica.number, address)
         self.known, self._here = known, here
         self._zones.take_containers(ours)

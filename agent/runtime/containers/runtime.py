@@ -176,7 +176,6 @@ class DockerRuntime:
             async with (
                 self._removals.on_failure(identity, assignment, was_left=found is not None),
                 self._postgres.alone(identity, written),
-                self.callers.starting(),
             ):
                 await self._networks.connect(identity, networks)
                 run = self._engine.mount if may_need_server(assignment) else self._engine.change

@@ -2,7 +2,6 @@
 
 import asyncio
 import os
-from dataclasses import replace
 from ipaddress import IPv4Address
 from pathlib import Path
 from random import Random
@@ -194,25 +193,16 @@ def test_the_process_that_keeps_the_port_can_be_found_at_once() -> None:
     assert found == [True] * 200
 
 
-class FormerDatabase(NoCallers):
-    """The address was that of `db` at the last listing."""
+class Database(NoCallers):
+    """The only container of `db`."""
 
-    known = {"127.0.0.1": Caller(ServiceKey("default", "shop", "db"), number=1)}  # noqa: RUF012
-    is_current = False
-
-    def __init__(self, service: str) -> None:
-        self._service = service
-
-    async def look(self, address: str) -> Caller | None:  # noqa: ARG002 - there is only one
-        return Caller(ServiceKey("default", "shop", self._service), number=1)
+    known = {"127.0.0.1": Caller(ServiceKey("default", "shop", "db"))}  # noqa: RUF012
 
 
-@pytest.mark.parametrize(("service", "expected"), [("db", "127.0.0.1"), ("web", "10.210.0.2")])
-async def test_a_container_does_not_inherit_a_name_with_its_address(
-    service: str, expected: str
-) -> None:
-    dns = Dns(ADDRESS, SystemClock(), FormerDatabase(service), Random(1))
-    dns.names = Names(a_table(replace(a_route("db"), is_single=True)), dns.callers.here)
+async def test_a_container_gets_the_address_of_its_service_for_its_own_name() -> None:
+    """Programs tell the answer to other apps and nodes, and new tasks join old ones there."""
+    dns = Dns(ADDRESS, SystemClock(), Database(), Random(1))
+    dns.names = Names(a_table(a_route("db")), dns.callers.here)
     await dns.start()
     running = asyncio.ensure_future(dns.run())
     asking, asker = await asyncio.get_running_loop().create_datagram_endpoint(
@@ -221,7 +211,7 @@ async def test_a_container_does_not_inherit_a_name_with_its_address(
     try:
         asking.sendto(QUESTION[:12] + b"\x02db\0\0\x01\0\x01")
         async with asyncio.timeout(5):
-            assert str(IPv4Address((await asker.answer)[-4:])) == expected
+            assert str(IPv4Address((await asker.answer)[-4:])) == "10.210.0.2"
     finally:
         asking.close()
         dns.end()
