@@ -8,14 +8,18 @@ from orb.manifest.context import Context
 from orb.manifest.diagnostics import excerpt
 from orb.spec import ContainerSpec, ServiceSpec
 
-_HOST: Final = re.compile(r"(?://|@|\s-h\s*|--host[= ])([\w.-]++)(?![^\s/]*@)|\s([\w.-]+):\d")
+_HOST: Final = re.compile(
+    r"(?:://(?:[^\s/]*@)?+|\s-h\s*|--host[= ])([\w.-]+)"
+    r"|(?<!:)(?<!\s-u)(?<!--user)\s([\w.-]+):\d"  # not a header, nor a user with a password
+)
 _OPTION: Final = re.compile(r"--([\w.-]+)[= ]([^\s-]\S*)")
 _LISTENS: Final = re.compile(
     r"(?!.*advertise)(.*[-_.])?(bind|listen|listeners)"
     r"(([-_.].*)?(addr|address|addresses|host|ip|urls))?"
 )
 """The names of options and variables that say where a program listens."""
-_ADDRESS: Final = re.compile(r"([\w.-]++)(?!://)")
+_ADDRESS: Final = re.compile(r"(?:://|(?<![\w./-]))([\w.-]++)(?!:/)")
+"""A host, but no scheme and no part of a path."""
 
 
 def warn_of_own_names(services: Sequence[ServiceSpec], context: Context) -> None:
@@ -40,7 +44,8 @@ def warn_of_own_names(services: Sequence[ServiceSpec], context: Context) -> None
 
 def _in_hosts_file(container: ContainerSpec) -> set[str]:
     extra = (re.split("[:=]", host.lower())[0] for host in container.networking.extra_hosts)
-    return {container.hostname.lower(), *extra}
+    own = container.hostname.lower()
+    return {own, own.partition(".")[0], *extra}
 
 
 def _names(service: ServiceSpec) -> set[str]:

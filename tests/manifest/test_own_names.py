@@ -23,6 +23,7 @@ def warnings(folder, **services):
         ("healthcheck: {test: 'curl -f http://db:8080/up'}", CHECK),
         ("healthcheck: {test: 'curl db:8080'}", CHECK),
         ("healthcheck: {test: [CMD, redis-cli, -h, db, ping]}", CHECK),
+        ("healthcheck: {test: 'psql postgres://me:word@db/shop'}", CHECK),
         ("command: run --quiet --bind db", LISTEN),
         ("command: 'run --listen-peer-urls=http://db:2380'", LISTEN),
         ("environment: {KAFKA_LISTENERS: 'A://:1,B://db:9092'}", LISTEN),
@@ -44,6 +45,13 @@ def test_the_name_is_warned_of_unless_it_is_the_host_name(tmp_path, text, messag
         "environment: {KAFKA_ADVERTISED_LISTENERS: 'A://db:1', KAFKA_LISTENERS: 'DB://:1'}",
         "environment: {LDAP_BIND_USER: db}",
         "command: run --join db",
+        "command: run --bind db, hostname: db.example.com",
+        "command: 'gunicorn --bind unix:/run/db/http.sock'",
+        "command: 'puma --bind unix:///db/puma.sock'",
+        "healthcheck: {test: 'probe unix:///db/probe.sock'}",
+        "healthcheck: {test: 'celery inspect ping -d celery@db'}",
+        "healthcheck: {test: 'curl -u db:1234 localhost'}",
+        "healthcheck: {test: [CMD, curl, -H, 'Host: db:80', localhost]}",
     ],
 )
 def test_other_uses_of_the_name_are_not(tmp_path, text):
