@@ -66,7 +66,13 @@ def _container(one: OnZone) -> pb.MeshContainer:
     key = types_pb2.ServiceKey(
         environment=replica.environment, app=replica.app, service=replica.service
     )
-    return pb.MeshContainer(service=key, number=replica.number, address=one.address, task=one.task)
+    return pb.MeshContainer(
+        service=key,
+        number=replica.number,
+        address=one.address,
+        task=one.task,
+        short_id=one.short_id,
+    )
 
 
 def _peers(state: MeshState) -> list[pb.MeshPeer]:

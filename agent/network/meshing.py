@@ -11,6 +11,7 @@ from agent.mesh.commands import MeshFailure
 from agent.mesh.mesh import Mesh
 from agent.mesh.plan import PORT, Plan, Way
 from agent.mesh.state import MeshState
+from agent.network.engine_names import ContainerIds
 from agent.network.kernel_ways import KernelWays
 from agent.network.members import ReachedMembers
 from agent.network.mesh_part import OwnPart, machine, shortened
@@ -73,6 +74,7 @@ class NodeMeshing:
     def __init__(self, parts: MeshingParts) -> None:
         self._parts, self._table = parts, MeshTable()
         self._members = ReachedMembers(self._table)
+        self.ids = ContainerIds(self._table, lambda: parts.blocks.zones.here)
         self._silent = SilentPeers(self._table, parts.blocks, parts.clock, parts.store)
         self._changed, self._done = asyncio.Event(), asyncio.Event()
         self._tried = asyncio.Event()
@@ -107,9 +109,8 @@ class NodeMeshing:
         """Whether the servers have sent anything."""
         self._begun = asyncio.Event()
         """Whether there is a network for `Mesh` to maintain."""
-        parts.blocks.zones.changed = self.change
         parts.blocks.zones.guard, parts.blocks.zones.decided = self._guard, self._decided
-        parts.mesh.peers_changed = self._peers_changed
+        parts.blocks.zones.changed, parts.mesh.peers_changed = self.change, self._peers_changed
         parts.kernel.in_force = self._in_force
 
     @property

@@ -17,6 +17,7 @@ from typing import Final
 
 from agent.network.addresses import why_not
 from agent.network.dns_server import PORT, Dns, fallbacks
+from agent.network.engine_names import ById, EngineNames, no_ids
 from agent.network.kept_port import let_go
 from agent.network.moved_ports import MovedPorts
 from agent.network.names import Members, Names, no_members, not_led
@@ -56,6 +57,9 @@ class ServiceNetwork:
 
     It must not hide the addresses of *servers*.
     """
+
+    by_id: ById = staticmethod(no_ids)
+    """Finds containers of other nodes by their IDs."""
 
     def __init__(
         self,
@@ -168,13 +172,14 @@ class ServiceNetwork:
         """Replace the known services."""
         self.table = table
         self.known()
-        self._names = Names(
+        self._names = EngineNames(
             table,
             self.callers.here,
             is_led=bool(self.shift),
             members=self.members,
             by_kernel=self.by_kernel,
         )
+        self._names.by_id = self.by_id
         if self._dns is not None:
             self._dns.names = self._names
 

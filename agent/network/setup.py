@@ -177,7 +177,7 @@ def make(
             kernel=kernel,
         )
     )
-    services.known, services.members = meshing.change, meshing.members
+    services.known, services.members, services.by_id = meshing.change, meshing.members, meshing.ids
     services.by_kernel = lambda: kernel.leads
     return Made(network, services, contents, blocks, meshing, (folder / ROUTES_FILE).exists())
 

@@ -13,6 +13,7 @@ from orb.container import NetworkSpec
 from orb.ids import ReplicaKey, TaskId
 from orb.work import BoundPort, LanAddress, ShutIn
 
+SHORT_ID_LENGTH: Final = 12
 LABEL_ZONE: Final = "orb.zone"
 """The cluster-wide name of a network that is part of it."""
 ALONE: Final = "~"
@@ -46,6 +47,8 @@ class OnZone:
     task: TaskId
     others: tuple[str, ...] = ()
     """Its addresses on other networks of any kind; known only on its own node."""
+    short_id: str = ""
+    """The start of its ID, which is its default host name; set only on its own node."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -195,9 +198,11 @@ class Zones:
         for replica, task, container in containers:
             networks = networks_of(container).values()
             addresses = {network["IPAddress"] for network in networks} - {""}
+            short_id = container.get("Id", "")[:SHORT_ID_LENGTH]
             for network in networks:
                 if address := network["IPAddress"]:
-                    on = OnZone(replica, address, task, tuple(sorted(addresses - {address})))
+                    others = tuple(sorted(addresses - {address}))
+                    on = OnZone(replica, address, task, others, short_id)
                     found.setdefault(network["NetworkID"], []).append(on)
         now = {
             identity: tuple(sorted(each, key=lambda one: (one.replica, one.address)))

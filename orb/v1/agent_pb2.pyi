@@ -234,16 +234,18 @@ class MeshNetwork(_message.Message):
     def __init__(self, name: _Optional[str] = ..., subnets: _Optional[_Iterable[str]] = ..., internal: _Optional[bool] = ..., containers: _Optional[_Iterable[_Union[MeshContainer, _Mapping]]] = ...) -> None: ...
 
 class MeshContainer(_message.Message):
-    __slots__ = ("service", "number", "address", "task")
+    __slots__ = ("service", "number", "address", "task", "short_id")
     SERVICE_FIELD_NUMBER: _ClassVar[int]
     NUMBER_FIELD_NUMBER: _ClassVar[int]
     ADDRESS_FIELD_NUMBER: _ClassVar[int]
     TASK_FIELD_NUMBER: _ClassVar[int]
+    SHORT_ID_FIELD_NUMBER: _ClassVar[int]
     service: _types_pb2.ServiceKey
     number: int
     address: str
     task: int
-    def __init__(self, service: _Optional[_Union[_types_pb2.ServiceKey, _Mapping]] = ..., number: _Optional[int] = ..., address: _Optional[str] = ..., task: _Optional[int] = ...) -> None: ...
+    short_id: str
+    def __init__(self, service: _Optional[_Union[_types_pb2.ServiceKey, _Mapping]] = ..., number: _Optional[int] = ..., address: _Optional[str] = ..., task: _Optional[int] = ..., short_id: _Optional[str] = ...) -> None: ...
 
 class MeshPeer(_message.Message):
     __slots__ = ("name", "handshake_seconds", "answers")
