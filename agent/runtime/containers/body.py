@@ -44,6 +44,8 @@ LABEL_ONLY_HERE: Final = "orb.only-here"
 LABEL_DIFFERING: Final = "orb.differing-networks"
 """How networks of the container differ from the manifest."""
 LABEL_RELEASE: Final = "orb.release"
+DNS_LABEL_MAX: Final = 63
+"""The characters between two dots of a name; a longer part loses its middle."""
 FILE_NAME_MAX: Final = 255
 """The name of a volume is also that of a folder, and file systems limit its length."""
 ENDS_KEPT: Final = 120
@@ -84,9 +86,16 @@ class Owner:
         return f"{self.cluster}/{self.node}"
 
     def container(self, replica: ReplicaKey, task: TaskId) -> str:
-        """A readable name for `docker ps`, unique for each task."""
+        """A readable name for `docker ps`, unique for each task. The engine answers reverse lookups
+        with it, and lets them time out if a part between dots is too long."""
         env, app, service, number = replica
-        return f"orb-{self.cluster[:6]}-{env}-{app}-{service}-{number}-{task:x}"
+        start = f"orb-{self.cluster[:6]}-{env}-{app}-{service}-{number}"
+        if len(name := f"{start}-{task:x}") <= DNS_LABEL_MAX:
+            return name
+        if len(start) > DNS_LABEL_MAX:
+            half = DNS_LABEL_MAX // 2
+            start = start[: DNS_LABEL_MAX - half] + start[-half:]
+        return f"{start}.task-{task:x}"
 
     def network(self, environment: str, app: str) -> str:
         """The app's default network on this engine; names of its other networks extend this one."""
