@@ -194,18 +194,23 @@ def waits_for_data(state: State, service: Service) -> bool:
 
 def _cannot_exchange(state: State, service: Service) -> bool:
     """Whether the service gets data of another one, which may have no task left and waits for it in
-    turn, and the successor of a task of either fits nowhere: then neither begins."""
+    turn, and the successor of a task fits nowhere: then none begins. The task is of either, or of
+    a third service that swaps data with the other one."""
     app = service.key.owner
     keys = (ServiceKey(*app, name) for name in state.services_of_app[app])
-    others = (state.services[key] for key in keys if key != service.key)
+    others = [state.services[key] for key in keys if key != service.key]
     return any(
         task.revision != one.revision and fits_nowhere(state, one, task)
         for other in others
         if _gives(state, service, other) or _needs(other, service)
         if _gives(state, other, service)
-        for one in (service, other)
+        for one in (service, other, *(third for third in others if _swap(state, third, other)))
         for task in _living(state, one)
     )
+
+
+def _swap(state: State, one: Service, other: Service) -> bool:
+    return _gives(state, one, other) and _gives(state, other, one)
 
 
 def _needs(service: Service, other: Service) -> bool:

@@ -314,3 +314,21 @@ def test_a_new_sharer_that_waits_for_another_service_is_no_excuse(waiting: tuple
     excused = is_excused(cluster, "db/1")
     cluster.run(10)
     assert (excused, oldest(cluster, "db/1").revision) == (False, 2)
+
+
+@pytest.mark.parametrize(
+    ("old", "cpus", "expected"), [(FILES, 100, True), (FILES, 1, False), (None, 100, False)]
+)
+def test_a_third_service_of_an_exchange_fits_nowhere(
+    old: VolumeSpec | None, cpus: int, *, expected: bool
+) -> None:
+    cluster, other = Real(), VolumeSpec(name="other")
+    had, gets = ((old,), (other,)) if old else ((), ())
+    b = service("b", other, where="==n1")
+    apply(cluster, "shop", service("a", FILES, where="==n1"), b, service("c", *had))
+    cluster.run(10)
+    apply(cluster, "shop", service("a", other), service("b", FILES), service("c", *gets, cpus=cpus))
+    a = cluster.state.services[ServiceKey("default", "shop", "a")]
+    assert waits_for_data(cluster.state, a) is expected
+    cluster.run(10)
+    assert (oldest(cluster, "a/1").revision == 1) is expected
