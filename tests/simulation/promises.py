@@ -22,6 +22,7 @@ from orb.spec import Condition, MountKind, RestartCondition, TaskSpec, VolumeSpe
 from tests.simulation.agents import Agent
 from tests.simulation.checks import Violated
 from tests.simulation.clockwork import Clockwork
+from tests.simulation.ended_servers import has_paused_by_ending
 from tests.simulation.features import VOLUMES_OF_ALL, may_end, unnamed_volumes
 from tests.simulation.inherited import is_shared_at
 
@@ -92,14 +93,11 @@ class Finished:
     def _follow_resume(self, state: State, service: Service) -> None:
         """Forget the tasks of a server when a user resumes the release that it has failed. Their
         exit code 0 is a failure, so they are tried again (docs/releases.md)."""
-        app, spec = state.apps[service.key.owner], service.spec
+        app = state.apps[service.key.owner]
         release = state.releases[app.key][app.release]
         was_paused = self._paused.pop(service.key, None) == release.number
-        is_server = bool(spec.task.ports or spec.ingress) and not spec.is_job
-        if not is_server or spec.restart.condition is not RestartCondition.ON_FAILURE:
-            return
-        is_at_fault = (release.failed_replica or "").startswith(f"{spec.name}/")
-        if release.status is ReleaseStatus.PAUSED and is_at_fault:
+        stays_paused = was_paused and release.status is ReleaseStatus.PAUSED
+        if stays_paused or has_paused_by_ending(state, service):
             self._paused[service.key] = release.number
         elif release.status is ReleaseStatus.ROLLING and was_paused:
             tried = dict.fromkeys(

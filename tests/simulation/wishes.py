@@ -8,18 +8,17 @@ from controlplane.api.look import Filter, Look
 from controlplane.api.status import status
 from controlplane.raft.log import LogStatus, Role
 from controlplane.state.former_revisions import is_outgoing
-from controlplane.state.last_tasks import has_succeeded
-from controlplane.state.lost_work import is_awaited
 from controlplane.state.scaling import all_in_force
 from controlplane.state.suitability import Suitability
-from controlplane.state.tables import Release, Service, State, Task
+from controlplane.state.tables import Release, Service, State
 from orb.cluster import StatusView
 from orb.ids import AppKey, NodeName, ServerName, ServiceKey
 from orb.lifecycle import Desired, NodeStatus, ReleaseStatus, TaskState
-from orb.spec import AppSpec, RestartCondition, ServiceSpec
+from orb.spec import AppSpec, ServiceSpec
 from tests.simulation.agents import Agent
 from tests.simulation.checks import may_finish
 from tests.simulation.control import Control
+from tests.simulation.ended_servers import ended_tasks, has_paused_by_ending
 from tests.simulation.features import ENDING, kind_of, may_end
 from tests.simulation.fitting import fits_nowhere
 from tests.simulation.people import ENVIRONMENT
@@ -119,7 +118,7 @@ def is_excused(state: State, app: AppKey) -> bool:
     mine = [state.services[ServiceKey(*app, name)] for name in state.services_of_app.get(app, ())]
     if any(each.opened != each.revision and waits_for_data(state, each) for each in mine):
         return True
-    if any(ends_in_vain(state, each) or _has_paused_by_ending(state, each) for each in mine):
+    if any(ends_in_vain(state, each) or has_paused_by_ending(state, each) for each in mine):
         return True
     for task in state.tasks.values():
         if task.replica.owner.owner == app and task.wanted:
@@ -233,37 +232,7 @@ def _global_without_node(state: State) -> int:
 def _ended_servers(state: State) -> int:
     """The number of services with requests and `on-failure` whose program ends; `status` names
     each, unless it is a job or others wait for it."""
-    return sum(_is_ended_server(state, service) for service in state.services.values())
-
-
-def _is_ended_server(state: State, service: Service) -> bool:
-    spec = service.spec
-    return (
-        bool(spec.task.ports or spec.ingress)
-        and spec.restart.condition is RestartCondition.ON_FAILURE
-        and not (spec.is_job or spec.restart.ends_if_lost or is_awaited(state, service))
-        and any(map(has_succeeded, _last_tasks(state, service)))
-    )
-
-
-def _has_paused_by_ending(state: State, service: Service) -> bool:
-    """Whether the release is paused because it gives a server a program that ends, while that of a
-    good release kept running. The manual calls that a failure."""
-    app, name = state.apps[service.key.owner], service.spec.name
-    releases = state.releases[app.key]
-    release = releases[app.release]
-    is_at_fault = (release.failed_replica or "").startswith(f"{name}/")
-    if release.status is not ReleaseStatus.PAUSED or not is_at_fault:
-        return False
-    good = (one.spec.services for one in releases.values() if one.status is ReleaseStatus.DONE)
-    ran_on = any(one.name == name and kind_of(one) not in ENDING for specs in good for one in specs)
-    return ran_on and kind_of(service.spec) in ENDING and _is_ended_server(state, service)
-
-
-def _last_tasks(state: State, service: Service) -> Iterator[Task]:
-    for replica in state.replicas_in(service.key):
-        if service.spec.is_global or replica.key.number <= service.spec.replicas:
-            yield from state.tasks_in(replica.key)[-1:]
+    return sum(bool(ended_tasks(state, service)) for service in state.services.values())
 
 
 def _running(state: State, agents: Mapping[NodeName, Agent]) -> int:
