@@ -11,6 +11,7 @@ from graphlib import CycleError, TopologicalSorter
 from controlplane.reconcilers.awaited_replicas import was_complete
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.tables import Service, State
+from orb.combined_specs import needed_by
 from orb.ids import AppKey, ServiceKey
 from orb.spec import Condition, Dependency
 
@@ -46,13 +47,28 @@ def _passed_on(state: State, app: AppKey) -> _ByWork:
     except CycleError:
         return {}
     found: dict[str, list[Dependency]] = {}
+    rewired = _with_later_needs(state, app, changed)
     for name in order:
         if (work := services.get(name)) and work.is_open:
             found[name] = [
                 need
                 for need in dict.fromkeys((*work.spec.depends_on, *_inherited(work, found)))
-                if need.service in changed and not _has_waited(work, changed[need.service])
+                if need.service in changed
+                and (name in rewired or not _has_waited(work, changed[need.service]))
             ]
+    return found
+
+
+def _with_later_needs(state: State, app: AppKey, services: Mapping[str, Service]) -> set[str]:
+    """The *services* whose chain has got a dependency since their revision. That does not repeat
+    work, so they may have begun without it."""
+    kept, found = state.releases[app], set[str]()
+    now = {one.name: one for one in kept[state.apps[app].release].spec.services}
+    for number in kept.keys() & {one.revision for one in services.values()}:
+        then = (one for one in kept[number].spec.services if one.name in now)
+        if grown := {one.name for one in then if {*now[one.name].depends_on} - {*one.depends_on}}:
+            names = (name for name, one in services.items() if one.revision == number)
+            found.update(name for name in names if not grown.isdisjoint(needed_by([name], now)))
     return found
 
 

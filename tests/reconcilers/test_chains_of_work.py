@@ -102,3 +102,18 @@ def test_tolerated_failures_of_a_server_behind_the_work_hold_up_nothing() -> Non
     toy.apply_app(a_service_spec("db", replicas=1, image="db:2", update=update), seed, web(2))
     toy.run(90, 2_000)
     assert images(toy) == {"db:1", "web:2"}
+
+
+@pytest.mark.parametrize("before", [(), (Dependency(service="migrate"),)])
+def test_a_dependency_that_the_work_gets_after_it_began_is_passed_on(
+    before: tuple[Dependency, ...],
+) -> None:
+    toy, migrate, seed = Toy(), job("migrate", 1), job("seed", 1, after("first"))
+    toy.apply_app(migrate, job("first", 1, before), seed)
+    end(toy, "first")
+    end(toy, "seed")
+    toy.apply_app(migrate, job("first", 1, after("migrate")), seed, web(1))
+    toy.run(10)
+    assert images(toy) == {"migrate:1"}
+    end(toy, "migrate")
+    assert images(toy) == {"web:1"}
