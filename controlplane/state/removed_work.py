@@ -1,7 +1,7 @@
 """Remembers completed work that a release has removed, so that going back does not repeat it: it
 may have been a task that empties a database or restores a dump."""
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
 from itertools import pairwise
 from typing import Final
@@ -43,17 +43,30 @@ def remember_earlier(state: State) -> None:
 
 def left_out(state: State, then: Release, spec: AppSpec, named: Collection[str] = ()) -> AppSpec:
     """*spec*, which restores the release *then*, without such work that no other service needs.
-    If only *named* services return, these stay, and some may come from earlier releases."""
-    kept = state.releases[then.app]
-    removed = _removed_since(state, kept[min(kept)] if named else then).difference(named)
-    gone = {name for name in removed if ServiceKey(*then.app, name) not in state.services}
+    If only *named* services return, these stay."""
     known = diffs.by_name(spec)
-    wanted = (name for name, one in known.items() if name not in gone or _is_server(one))
-    staying = frozenset(needed_by(wanted, known))
+    staying = _required_by(known.keys() - _returning(state, then, spec, named), spec)
     if not staying or len(staying) == len(known):
         return spec
     services = [one for one in spec.services if one.name in staying]
     return replace(limited(spec, services), volumes=spec.volumes)
+
+
+def _returning(state: State, then: Release, spec: AppSpec, named: Collection[str]) -> list[str]:
+    """Such work in *spec* that is not *named*. Named services may come from earlier releases."""
+    kept = state.releases[then.app]
+    removed = _removed_since(state, kept[min(kept)] if named else then).difference(named)
+    gone = {name for name in removed if ServiceKey(*then.app, name) not in state.services}
+    return [one.name for one in spec.services if one.name in gone and not _is_server(one)]
+
+
+def _required_by(names: Iterable[str], spec: AppSpec) -> frozenset[str]:
+    """These services and those without which they do not start."""
+    strict = {
+        one.name: replace(one, depends_on=tuple(need for need in one.depends_on if need.required))
+        for one in spec.services
+    }
+    return frozenset(needed_by(names, strict))
 
 
 def would_repeat(state: State, then: Release, name: str) -> bool:
@@ -73,7 +86,7 @@ def left_off(state: State, then: Release, now: Release, spec: AppSpec) -> AppSpe
     known, off = diffs.by_name(spec), {one.name for one in has.services if is_off(one)}
     work = (one for one in spec.services if one.name in off and not _is_server(one))
     done = {one.name for one in work if one.is_job or any(_completions(state, then, one.name))}
-    return counts.taken_from(has, spec, done.difference(needed_by(known.keys() - done, known)))
+    return counts.taken_from(has, spec, done - _required_by(known.keys() - done, spec))
 
 
 def _completions(state: State, then: Release, name: str) -> list[bool]:
@@ -95,8 +108,12 @@ def _is_server(spec: ServiceSpec) -> bool:
     return not spec.is_job and (restarts or serves)
 
 
-def notes(state: State, then: Release, spec: AppSpec) -> Iterator[str]:
-    """Messages about the services of *then* that are left out of *spec*."""
+def notes(state: State, then: Release, spec: AppSpec, named: Collection[str]) -> Iterator[str]:
+    """Messages about the work of *then* that *spec* leaves out, or repeats if not *named*."""
+    known = diffs.by_name(spec)
+    for name in _returning(state, then, spec, named):
+        if not is_off(known[name]):
+            yield f"{name} runs again, although it had completed before it was removed"
     for name in _missing(then, spec):
         had = (n for n, one in state.releases[then.app].items() if name in diffs.by_name(one.spec))
         number = max((n for n in had if n <= then.number), default=then.number)

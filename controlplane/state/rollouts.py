@@ -99,7 +99,7 @@ def _restore(
     found = replace(found, spec=complete)
     spec = undone_spec(state, command, found)
     spec = removed_work.left_out(state, found, spec, command.services)
-    work = tuple(removed_work.notes(state, found, spec))
+    work = tuple(removed_work.notes(state, found, spec, command.services))
     refused = objections.to_spec(state, command.app, spec, command.reason)
     if not refused and command.services:
         refused = _why_not_alone(spec, now, state.releases[now.app][found.number])

@@ -15,7 +15,7 @@ from orb.lifecycle import ReleaseStatus, TaskState
 from orb.spec import Condition, Dependency, Mode, Port, ServiceSpec
 from orb.work import Report
 from tests.api.looks import a_look
-from tests.factories import a_grant, a_service_spec, an_app_with_files, with_files
+from tests.factories import a_grant, a_service_key, a_service_spec, an_app_with_files, with_files
 from tests.reconcilers.settling import Toy
 from tests.reconcilers.test_one_time import ONCE
 from tests.reconcilers.work import after
@@ -178,3 +178,39 @@ def test_an_undo_of_a_service_leaves_out_what_only_its_database_needed(
     assert isinstance(answer, Applied)
     expected = dict.fromkeys(("db", "web", "other"), "app:v1")
     assert (images(toy), NOTE in answer.details) == (expected, True)
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        UndoRelease(app=SHOP),
+        UndoRelease(app=SHOP, services=("web",)),
+        RollBack(app=SHOP, number=2, cause="web/1 died", service="web"),
+    ],
+)
+def test_an_optional_dependency_does_not_bring_it_back(command: UndoRelease | RollBack) -> None:
+    toy = after_removal(JOB, replace(WEB, depends_on=after("seed", required=False)))
+    toy.do(command)
+    toy.run(60, 2_000)
+    assert (images(toy), toy.release()) == ({"web": "app:v1"}, (3, ReleaseStatus.DONE, ""))
+
+
+@pytest.mark.parametrize(("required", "replicas"), [(False, 0), (True, 1)])
+def test_a_rollback_only_scales_up_required_work(replicas: int, *, required: bool) -> None:
+    toy, needs = a_toy(), after("seed", required=required)
+    for count, image in ((1, "app:v1"), (0, "app:v2")):
+        toy.apply_app(replace(JOB, replicas=count), a_service_spec(image=image, depends_on=needs))
+        toy.run(60, 2_000)
+    toy.do(RollBack(app=SHOP, number=2, cause="web/1 died"))
+    assert toy.state.services[a_service_key("seed")].spec.replicas == replicas
+
+
+@pytest.mark.parametrize(("names", "is_told"), [((), True), (("web",), True), (("seed",), False)])
+def test_an_undo_names_work_that_it_repeats_unasked(
+    names: tuple[str, ...], *, is_told: bool
+) -> None:
+    toy = after_removal(JOB, replace(WEB, depends_on=after("seed")))
+    answer = do(toy.state, UndoRelease(app=SHOP, to=1, services=names))
+    assert isinstance(answer, Applied)
+    note = "seed runs again, although it had completed before it was removed"
+    assert (note in answer.details) is is_told
