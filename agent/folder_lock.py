@@ -49,7 +49,7 @@ def lock_folder(data: Path, sleep: Callable[[float], None] = time.sleep) -> Exit
         for _ in range(LOCK_TRIES):
             with suppress(OSError):
                 fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-                _lock_if_supported(folder)
+                _lock_if_supported(folder, fcntl.LOCK_EX)
                 return held.pop_all()
             sleep(LOCK_PAUSE_S)
     raise Conflict(
@@ -57,10 +57,24 @@ def lock_folder(data: Path, sleep: Callable[[float], None] = time.sleep) -> Exit
     )
 
 
-def _lock_if_supported(folder: int) -> None:
+def is_locked(data: Path) -> bool:
+    """Whether an agent runs with this data folder."""
+    for path in (data / LOCK, data):
+        with suppress(FileNotFoundError):
+            opened = os.open(path, os.O_RDONLY)
+            try:
+                _lock_if_supported(opened, fcntl.LOCK_SH)
+            except BlockingIOError:
+                return True
+            finally:
+                os.close(opened)
+    return False
+
+
+def _lock_if_supported(opened: int, kind: int) -> None:
     """Raises BlockingIOError. Some file systems lock only files that are open for writing."""
     try:
-        fcntl.flock(folder, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        fcntl.flock(opened, kind | fcntl.LOCK_NB)
     except BlockingIOError:
         raise
     except OSError:

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.folder_lock import lock_folder
+from agent.folder_lock import is_locked, lock_folder
 from orb.errors import Conflict
 from orb.tls import Authority, Identity
 
@@ -114,6 +114,16 @@ def test_a_deleted_lock_file_admits_no_second_agent(tmp_path: Path) -> None:
         with pytest.raises(Conflict, match="another agent uses"):
             lock_folder(tmp_path, sleep=lambda _: None).close()
     lock_folder(tmp_path).close()
+
+
+def test_either_lock_shows_that_an_agent_runs(tmp_path: Path) -> None:
+    with lock_folder(tmp_path):
+        (tmp_path / "lock").unlink()
+        assert is_locked(tmp_path)
+    with (tmp_path / "lock").open("wb") as older:
+        fcntl.flock(older, fcntl.LOCK_EX)
+        assert is_locked(tmp_path)
+    assert (is_locked(tmp_path), is_locked(tmp_path / "gone")) == (False, False)
 
 
 def test_an_older_agent_that_locks_only_the_file_never_runs_beside_this_one(tmp_path: Path) -> None:

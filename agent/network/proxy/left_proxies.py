@@ -1,7 +1,6 @@
 """Finds the proxies that ended agents of the cluster have left running on this machine."""
 
 import contextlib
-import fcntl
 import ipaddress
 import os
 import signal
@@ -9,6 +8,7 @@ from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import Final
 
+from agent.folder_lock import is_locked
 from agent.network.base import ProxyFailure
 from agent.network.layout import Place
 from agent.network.proxy.config import binds_of
@@ -73,17 +73,7 @@ def _has_moved(process: int, folder: Path, log_socket: str, own: Path) -> bool:
             # The PID of the master came along. Its workers are in its session.
             return os.getsid(process) == int((own / PID_FILE).read_text())
         return False
-    return log_socket in _log_sockets(HaproxyProcess(folder).good) and not _is_used(folder.parent)
-
-
-def _is_used(data: Path) -> bool:
-    """Whether an agent runs with this data folder."""
-    with contextlib.suppress(FileNotFoundError), (data / "lock").open("rb") as lock:
-        try:
-            fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
-        except BlockingIOError:
-            return True
-    return False
+    return log_socket in _log_sockets(HaproxyProcess(folder).good) and not is_locked(folder.parent)
 
 
 def _folders(own: Path | None) -> Collection[Path]:
