@@ -17,6 +17,7 @@ from controlplane.reconcilers.delay_reasons import why_no_version_starts
 from controlplane.reconcilers.drain import (
     is_awaited,
     jobs_until,
+    leaves_with_its_service,
     why_it_is_kept,
     why_successor_fails,
 )
@@ -110,7 +111,8 @@ def awaited_jobs(look: Look, node: Node) -> list[Task]:
     if node.availability is not Availability.DRAINING:
         return []
     seen = look.survey
-    return [task for task in look.state.tasks_at(node.name) if is_awaited(seen, task)]
+    working = (task for task in look.state.tasks_at(node.name) if is_awaited(seen, task))
+    return [task for task in working if not leaves_with_its_service(seen, task)]
 
 
 def _to_move(look: Look, node: Node) -> list[Task]:
@@ -118,12 +120,12 @@ def _to_move(look: Look, node: Node) -> list[Task]:
     are stopped."""
     if node.availability is not Availability.DRAINING:
         return []
-    jobs, services = {task.id for task in awaited_jobs(look, node)}, look.state.services
+    services = look.state.services
     return [
         task
         for task in look.state.tasks_at(node.name)
         if task.wanted
-        and task.id not in jobs
+        and not is_awaited(look.survey, task)
         and not ((own := services.get(task.replica.owner)) and own.spec.is_global)
     ]
 

@@ -26,6 +26,7 @@ from controlplane.reconcilers.fitting import (
 )
 from controlplane.reconcilers.replica_tasks import (
     Place,
+    is_cut_off,
     is_over,
     needs_no_more,
     next_try_at,
@@ -37,7 +38,8 @@ from controlplane.reconcilers.replica_tasks import (
 from controlplane.reconcilers.silent_nodes import informed_at
 from controlplane.reconcilers.surplus_tasks import lasting_parts
 from controlplane.reconcilers.survey import Survey
-from controlplane.state import colocation
+from controlplane.scheduler.affinity import tasks_joining
+from controlplane.state import colocation, lost_work
 from controlplane.state.commands import CreateTasks, StopTasks
 from controlplane.state.last_tasks import (
     ended_by_itself,
@@ -73,6 +75,25 @@ def is_awaited(survey: Survey, task: Task) -> bool:
     until = jobs_until(node, survey.view.jumps)
     is_due = until is not None and survey.now >= max(until, informed_at(survey))
     return not (is_due and node.availability is Availability.DRAINING)
+
+
+def stays_for_work(survey: Survey, task: Task) -> bool:
+    """Whether the task is awaited, or has been joined by awaited work that is declared to end.
+    A restart policy does not say that: a sidecar with `on-failure` may run for ever."""
+    state = survey.state
+    sidecars = (state.tasks[one] for one in tasks_joining(state, [task.id]))
+    awaited = (state.services[one.replica.owner] for one in sidecars if is_awaited(survey, one))
+    return is_awaited(survey, task) or any(
+        one.spec.is_job or lost_work.is_awaited(state, one) for one in awaited
+    )
+
+
+def leaves_with_its_service(survey: Survey, task: Task) -> bool:
+    """Whether the task has joined a container that a drain does not keep for it."""
+    joined = filter(None, map(survey.state.tasks.get, task.beside))
+    return is_cut_off(survey.state, task) or not all(
+        one.ended or is_bound(survey, one) or stays_for_work(survey, one) for one in joined
+    )
 
 
 def jobs_until(node: Node, jumps: ClockJumps) -> Millis | None:
@@ -320,7 +341,7 @@ def _to_move(survey: Survey, leaving: Sequence[Place], plan: DrainPlan) -> Itera
     for place in leaving:
         has_to_stop_first = must_stop_first(survey, place)
         must_move = all(survey.is_leaving(task) for task in place.wanted)
-        can_move = not any(is_bound(survey, t) or is_awaited(survey, t) for t in place.wanted)
+        can_move = not any(is_bound(survey, t) or stays_for_work(survey, t) for t in place.wanted)
         if not (must_move and can_move and survey.now >= next_try_at(place)):
             continue
         if has_to_stop_first and (plan.is_full or _follows_later(survey, place)):

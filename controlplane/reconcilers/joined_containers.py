@@ -13,6 +13,7 @@ from controlplane.reconcilers.replica_tasks import (
     Place,
     creation,
     has_failed,
+    is_cut_off,
     next_try_at,
     place_of,
     replacements,
@@ -33,7 +34,7 @@ from controlplane.state.commands import CreateTasks, StopTasks
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.records import Cause
 from controlplane.state.tables import Node, Replica, Service, State, Task
-from orb.colocation import VOLUMES_FROM, joined_by
+from orb.colocation import joined_by
 from orb.data_folders import runs_database
 from orb.ids import Millis, NodeName, ReplicaKey, ServiceKey, TaskId
 from orb.lifecycle import Desired, TaskState
@@ -49,7 +50,7 @@ def joiners(survey: Survey) -> Iterator[CreateTasks | StopTasks]:
     """Replace tasks that have joined a container that stops or has ended."""
     room: dict[ServiceKey, int] = {}
     for place, leaders in _places(survey, room):
-        dead = [task for task in place.wanted if _is_dead(survey.state, task)]
+        dead = [task for task in place.wanted if is_cut_off(survey.state, task)]
         if dead:
             ended = ", ".join(each.name for each in leaders)
             yield StopTasks(tasks=tuple(task.id for task in dead), reason=f"{ended} has ended")
@@ -115,7 +116,7 @@ def _joining_part(state: State, place: Place) -> Place:
     """The replica; if its newest task joins nothing, only older ones whose container has ended."""
     if not place.wanted or colocation.leaders_of(state, place.wanted[-1]):
         return place
-    return replace(place, wanted=tuple(task for task in place.wanted if _is_dead(state, task)))
+    return replace(place, wanted=tuple(task for task in place.wanted if is_cut_off(state, task)))
 
 
 def _following(state: State) -> Iterator[tuple[Service, Replica]]:
@@ -280,20 +281,6 @@ def _replaced(
     if stops:
         return StopTasks(tasks=tuple(task.id for task in place.wanted), reason=reason)
     return creation(place, Cause.FOLLOW, reason, beside=beside)
-
-
-def _is_dead(state: State, task: Task) -> bool:
-    """Whether the network, process namespace or shared memory that the task has joined is gone."""
-    if not task.beside or task.state is TaskState.NEW:
-        return False
-    keys = joined_by(state.spec_of(task).container)
-    for each in task.beside:
-        other = state.tasks.get(each)
-        if other is None:
-            return True
-        if other.ended and keys.get(other.replica.service, VOLUMES_FROM) != VOLUMES_FROM:
-            return True
-    return False
 
 
 # --- room for the whole -------------------------------------------------------------------------

@@ -25,9 +25,10 @@ from controlplane.state.last_tasks import (
 )
 from controlplane.state.records import Cause
 from controlplane.state.tables import Replica, Service, State, Task
+from orb.colocation import VOLUMES_FROM, joined_by
 from orb.data_folders import runs_database
 from orb.ids import Millis, NodeName, ReplicaKey, TaskId
-from orb.lifecycle import RUN
+from orb.lifecycle import RUN, TaskState
 from orb.spec import Healthcheck, PublishMode, TaskSpec
 
 BACKOFF_DOUBLINGS_MAX: Final = 16
@@ -294,3 +295,17 @@ def stopped(stops: Mapping[tuple[str, int], Sequence[TaskId]]) -> Iterator[StopT
     """Commands that stop tasks, by reason and by the revision that replaces them (0 if none)."""
     for (reason, successor), tasks in stops.items():
         yield StopTasks(tasks=tuple(tasks), reason=reason, successor=successor)
+
+
+def is_cut_off(state: State, task: Task) -> bool:
+    """Whether the network, process namespace or shared memory that the task has joined is gone."""
+    if not task.beside or task.state is TaskState.NEW:
+        return False
+    keys = joined_by(state.spec_of(task).container)
+    for each in task.beside:
+        other = state.tasks.get(each)
+        if other is None:
+            return True
+        if other.ended and keys.get(other.replica.service, VOLUMES_FROM) != VOLUMES_FROM:
+            return True
+    return False
