@@ -12,14 +12,14 @@ _HOST: Final = re.compile(
     r"(?:://(?:[^\s/]*@)?+|\s-h\s*|--host[= ])([\w.-]+)"
     r"|(?<!:)(?<!\s-u)(?<!--user)\s([\w.-]+):\d"  # not a header, nor a user with a password
 )
-_OPTION: Final = re.compile(r"--([\w.-]+)[= ]([^\s-]\S*)")
+_OPTION: Final = re.compile(r"(?<![\w.-])--([\w.-]+)[= ]([^\s-]\S*)")
 _LISTENS: Final = re.compile(
     r"(?!.*advertise)(.*[-_.])?(bind|listen|listeners)"
     r"(([-_.].*)?(addr|address|addresses|host|ip|urls))?"
 )
 """The names of options and variables that say where a program listens."""
-_ADDRESS: Final = re.compile(r"(?:://|(?<![\w./-]))([\w.-]++)(?!:/)")
-"""A host, but no scheme and no part of a path."""
+_ADDRESS: Final = re.compile(r"(?:://(?:[^\s/]*@)?+|(?<![\w./-]))([\w.-]++)(?!:/)")
+"""A host, but no scheme, login or part of a path."""
 
 
 def warn_of_own_names(services: Sequence[ServiceSpec], context: Context) -> None:

@@ -45,6 +45,8 @@ def test_the_name_is_warned_of_unless_it_is_the_host_name(tmp_path, text, messag
         "environment: {KAFKA_ADVERTISED_LISTENERS: 'A://db:1', KAFKA_LISTENERS: 'DB://:1'}",
         "environment: {LDAP_BIND_USER: db}",
         "command: run --join db",
+        "command: run re--bind db",
+        "environment: {LDAP_BIND: 'ldap://me:db@directory'}",
         "command: run --bind db, hostname: db.example.com",
         "command: 'gunicorn --bind unix:/run/db/http.sock'",
         "command: 'puma --bind unix:///db/puma.sock'",
