@@ -35,6 +35,7 @@ from orb.manifest.service_keys import SERVICE
 from orb.manifest.service_volumes import with_own_volumes
 from orb.manifest.shared_namespaces import with_others
 from orb.manifest.unseen_databases import warn_of_unseen_databases
+from orb.manifest.unshared_files import warn_of_unshared_files
 from orb.manifest.variables import read_labels
 from orb.manifest.x_orb import read_block
 from orb.sidecars import inside_of, outnumbered_by, owners_of, why_confining, why_own_number
@@ -70,6 +71,7 @@ def read_app(name: str, root: Node, profiles: Iterable[str], context: Context) -
     services = _services(root, entries, frozenset(profiles), context)
     warn_of_called_host_names(AppSpec(name=name, services=services), context)
     warn_of_own_names(services, context)
+    warn_of_unshared_files(services, context)
     warn_of_missed_volumes(services, context)
     warn_of_unseen_databases(services, context)
     warn_of_doubled_databases(AppSpec(name=name, services=services), context)
