@@ -94,8 +94,9 @@ class Files:
         """
         if path not in self._contents:
             if len(self._contents) >= FILES_MAX:
-                message = f"the app needs more than {FILES_MAX} files"
-                self.problems.error(asked_in, message)
+                what = "files of configs, secrets and read-only binds"
+                message = f"the app needs more than {FILES_MAX} {what}"
+                self.problems.error(asked_in, message, "Put some of them into the image.")
                 return None
             try:
                 self._contents[path] = _content(path)

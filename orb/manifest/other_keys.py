@@ -171,9 +171,13 @@ IPAM_POOL: Final[Table] = table(
 )
 
 _NO_TEMPLATES: Final = "templates would not be filled in"
+_MOUNTED: Final = (
+    "Compose copies this file, while Orb mounts it read-only: `chown` and `sed -i` fail, and "
+    "other users of a volume do not get it"
+)
 CONFIG: Final[Table] = table(
-    honoured("content", "the text; variables are inserted"),
-    honoured("environment", "the variable with the content; read by `apply`"),
+    honoured("content", f"the text; variables are inserted. {_MOUNTED}"),
+    honoured("environment", f"the variable with the content; read by `apply`. {_MOUNTED}"),
     refused("external", "only secrets are stored in a cluster", "Use `file` or `content`."),
     honoured("file", "a file, relative to the manifest; read by `apply`"),
     ignored("labels", "configs have no labels"),
@@ -183,7 +187,7 @@ CONFIG: Final[Table] = table(
 SECRET: Final[Table] = table(
     refused("driver", "the secret would come from elsewhere, which Orb cannot read", _LATER),
     refused("driver_opts", "the secret would come from elsewhere, which Orb cannot read", _LATER),
-    honoured("environment", "the variable with the content; read by `apply`"),
+    honoured("environment", f"the variable with the content; read by `apply`. {_MOUNTED}"),
     honoured("external", "the secret is stored in the environment by `orbctl secret set`"),
     honoured("file", "a file, relative to the manifest; read by `apply`"),
     ignored("labels", "secrets have no labels"),

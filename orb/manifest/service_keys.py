@@ -155,7 +155,7 @@ HEALTHCHECK: Final[Table] = table(
 
 GRANT: Final[Table] = table(
     honoured("gid", "the group of the file; default 0"),
-    honoured("mode", "the permissions; default 0444"),
+    honoured("mode", "the permissions; default 0444. Unlike in Compose, also for a `file`"),
     honoured("source", "the name of the config or secret"),
     honoured(
         "target", "the path in the container; default: `/NAME`, for secrets `/run/secrets/NAME`"

@@ -7,7 +7,7 @@ import pytest
 
 from cli.devplan import DEFAULT_DIRECTORY
 from orb.contents import digest_of
-from orb.manifest import Loaded, load
+from orb.manifest import Loaded, ManifestError, load
 from orb.manifest.grants import rights_of
 from orb.manifest.render import render
 from orb.spec import Mount, MountKind
@@ -287,3 +287,12 @@ secrets: {{real: {{file: real}}}}
 """
     files = loaded(tmp_path, text).app.services[0].task.container.files
     assert {one.target: one.name for one in files} == names
+
+
+def test_too_many_files_are_explained(tmp_path: Path) -> None:
+    for folder in "abc":
+        (tmp_path / folder).mkdir()
+        for number in range(70):
+            (tmp_path / folder / str(number)).touch()
+    with pytest.raises(ManifestError, match="200 files of configs, secrets and read-only binds"):
+        bound(tmp_path, "./a:/a:ro', './b:/b:ro', './c:/c:ro")
