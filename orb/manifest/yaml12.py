@@ -33,6 +33,8 @@ from orb.manifest.yaml_errors import fault_of
 
 DEPTH_MAX: Final = 64
 """The deepest nesting of maps and lists."""
+ALIAS_DEPTH_MAX: Final = 2 * DEPTH_MAX
+"""The same once aliases are put in; each `<<` counts as a level."""
 NODES_MAX: Final = 50_000
 """Values of one file, including those that aliases repeat; the limit stops alias bombs."""
 SLOW_CHARACTERS_MAX: Final = 1024 * 1024
@@ -167,8 +169,10 @@ class _Composer:
     file: str
     problems: Problems
     nodes: int = 0
-    anchors: dict[str, tuple[Node, int] | None] = field(default_factory=dict)
-    """For each name, the node and its number of values; None while the node is incomplete."""
+    deepest: int = 0
+    """The greatest depth within the node that is being read."""
+    anchors: dict[str, tuple[Node, int, int] | None] = field(default_factory=dict)
+    """For each name, the node, its number of values and its height; None while it is incomplete."""
 
     def documents(self) -> Iterator[Node]:
         for event in self.events:
@@ -181,17 +185,19 @@ class _Composer:
     def _node(self, event: yaml.Event, depth: int) -> Node:
         place = _place(self.file, event.start_mark)
         if isinstance(event, yaml.AliasEvent):
-            return self._alias(event, place)
+            return self._alias(event, place, depth)
         if depth > DEPTH_MAX:
             raise _Refused(place, f"values are nested more than {DEPTH_MAX} deep")
-        before = self.nodes
+        before, outer = self.nodes, self.deepest
+        self.deepest = depth
         self._count(1, place)
         anchor: str | None = getattr(event, "anchor", None)
         if anchor is not None:
             self.anchors[anchor] = None
         node = self._fresh(event, place, depth)
         if anchor is not None:
-            self.anchors[anchor] = (node, self.nodes - before)
+            self.anchors[anchor] = (node, self.nodes - before, self.deepest - depth)
+        self.deepest = max(self.deepest, outer)
         return node
 
     def _fresh(self, event: yaml.Event, place: Place, depth: int) -> Node:
@@ -252,7 +258,7 @@ class _Composer:
             for name, entry in source.entries.items():
                 entries.setdefault(name, entry)
 
-    def _alias(self, event: yaml.AliasEvent, place: Place) -> Node:
+    def _alias(self, event: yaml.AliasEvent, place: Place, depth: int) -> Node:
         if event.anchor not in self.anchors:
             raise _Refused(
                 place,
@@ -262,7 +268,11 @@ class _Composer:
         target = self.anchors[event.anchor]
         if target is None:
             raise _Refused(place, f"the alias *{event.anchor} stands inside its own anchor")
-        node, size = target
+        node, size, height = target
+        self.deepest = max(self.deepest, depth + height)
+        if self.deepest > ALIAS_DEPTH_MAX:
+            message = f"aliases nest values more than {ALIAS_DEPTH_MAX} deep"
+            raise _Refused(place, message, "Use fewer aliases inside of anchors.")
         self._count(size, place)
         return node
 

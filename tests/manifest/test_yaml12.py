@@ -161,6 +161,7 @@ MERGE_BOMB = "a: &a {x: 1}\n" + "".join(
         ("- " * 30_000, "nested more than 64 deep"),
         ("? " * 30_000, "nested more than 64 deep"),
         ("[" * 500_000, "nested more than 64 deep"),
+        ("- &a0 1\n" + "".join(f"- &a{n + 1} [[*a{n}], 1]\n" for n in range(64)), "128 deep"),
         (BOMB, "more than 50000 values"),
         (MERGE_BOMB, "more than 50000 values"),
         ("- a\n" * 60_000, "more than 50000 values"),
