@@ -145,3 +145,17 @@ def test_a_task_without_volumes_waits_for_its_own_slow_creation(
     agent.forget(TaskId(1 if is_removed else 17), has_container=False)
 
     assert [first, run(attempt(agent, task(1)))] == ["timed out", result]
+
+
+def test_a_task_waits_for_the_container_that_an_older_agent_has_given_a_longer_name(
+    tmp_path: Path,
+) -> None:
+    engine, wanted = SlowEngine(), task(2, DATA)
+    wanted = replace(wanted, replica=wanted.replica._replace(app="a" * 50))
+    former = f"orb-{OWNER.cluster[:6]}-default-{'a' * 50}-web-1-2"
+    agent = an_agent(engine, tmp_path)
+    engine.taken.add(former)
+    during = run(attempt(agent, wanted))
+    engine.taken.remove(former)
+
+    assert [during, run(attempt(agent, wanted))] == [WAITS.replace(FIRST, former), "created"]

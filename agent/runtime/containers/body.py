@@ -88,14 +88,18 @@ class Owner:
     def container(self, replica: ReplicaKey, task: TaskId) -> str:
         """A readable name for `docker ps`, unique for each task. The engine answers reverse lookups
         with it, and lets them time out if a part between dots is too long."""
-        env, app, service, number = replica
-        start = f"orb-{self.cluster[:6]}-{env}-{app}-{service}-{number}"
-        if len(name := f"{start}-{task:x}") <= DNS_LABEL_MAX:
+        if len(name := self.former_container(replica, task)) <= DNS_LABEL_MAX:
             return name
+        start = name.rpartition("-")[0]
         if len(start) > DNS_LABEL_MAX:
             half = DNS_LABEL_MAX // 2
             start = start[: DNS_LABEL_MAX - half] + start[-half:]
         return f"{start}.task-{task:x}"
+
+    def former_container(self, replica: ReplicaKey, task: TaskId) -> str:
+        """The name that agents of 0.1 give the container, however long it is."""
+        env, app, service, number = replica
+        return f"orb-{self.cluster[:6]}-{env}-{app}-{service}-{number}-{task:x}"
 
     def network(self, environment: str, app: str) -> str:
         """The app's default network on this engine; names of its other networks extend this one."""

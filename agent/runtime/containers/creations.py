@@ -78,6 +78,9 @@ class Creations:
     ) -> str:
         """Create the container of a task, and return its ID. Raises RuntimeFailure."""
         name = self._owner.container(assignment.replica, assignment.task)
+        former = self._owner.former_container(assignment.replica, assignment.task)
+        if former != name and await self._is_under_way(former, assignment):
+            raise _waiting(former)  # only its name keeps a task from getting two containers
         ours = _creation_of(assignment, volumes)
         if ours.fills:
             await self._reach_paths(assignment, body)
