@@ -18,7 +18,6 @@ from orb.routes import Route
 
 _SHORT_ID: Final = re.compile(f"[0-9a-f]{{{SHORT_ID_LENGTH}}}")
 _OF_ADDRESSES: Final = frozenset({Kind.A, Kind.AAAA})
-"""Other records belong to the owner of the domain: a network may be called `net` or `dev`."""
 
 ById = Callable[[str, ServiceKey], str]
 """Returns the address at which a service reaches the container with a short ID; empty: none."""
@@ -71,7 +70,10 @@ class EngineNames(Names):
         return self._said(self._on_network(question.name, asker), question.kind, asker)
 
     def _on_network(self, name: str, asker: ServiceKey) -> Iterator[tuple[str, Route]]:
-        """Find by a name that ends with Compose's name for a network of the asking service."""
+        """Find by a name that ends with Compose's name for a network of the asking service.
+        It needs a `_`, which no top-level domain has: a network may be called `com` or `lan`."""
+        if "_" not in name.rpartition(".")[2]:
+            return
         for network in self._networks(asker):
             is_shared = network.startswith("/")
             end = (f".{network[1:]}" if is_shared else f".{asker.app}_{network}").lower()

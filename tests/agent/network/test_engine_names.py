@@ -49,9 +49,9 @@ def test_the_id_of_a_container_leads_to_it_from_its_networks_on_other_nodes() ->
 def test_a_name_with_its_network_leads_to_the_service_on_that_network() -> None:
     alias = Alias(name="sql", networks=("Back",))
     table = a_table(
-        a_route("web", networks=["default", "Back", "/net"]),
+        a_route("web", networks=["default", "Back", "/our_net"]),
         a_route("db", place=3, names=["sql"], aliases=[alias], networks=["default", "Back", "own"]),
-        a_route("db", place=4, app="blog", networks=["default", "/net"]),
+        a_route("db", place=4, app="blog", networks=["default", "/our_net"]),
     )
     names = EngineNames(table, here)
     ours, theirs = Answer(addresses=("10.210.0.3",)), Answer(addresses=("10.210.0.4",))
@@ -59,17 +59,25 @@ def test_a_name_with_its_network_leads_to_the_service_on_that_network() -> None:
         "db.shop_default": ours,
         "sql.shop_back": ours,
         "shop-db-1.shop_default": ours,
-        "db.net": theirs,
-        "blog-db-1.net": theirs,
+        "db.our_net": theirs,
+        "blog-db-1.our_net": theirs,
         "sql.shop_default": None,
         "db.shop_own": None,
         "db.blog_default": None,
         "blog-db-1.shop_default": None,
-        "shop-db-1.net": None,
-        "db.blog.net": None,
-        "1.db.net": None,
-        "example.net": None,
+        "shop-db-1.our_net": None,
+        "db.blog.our_net": None,
+        "1.db.our_net": None,
+        "example.our_net": None,
     }
 
     assert {name: names.answer(question(name), WEB) for name in expected} == expected
-    assert names.answer(question("db.net", Kind.MX), WEB) is None
+    assert names.answer(question("db.our_net", Kind.MX), WEB) is None
+
+
+def test_a_network_hides_no_host_of_the_domain_with_its_name() -> None:
+    domains = ["com", "internal", "lan", "example.com", "my_site.example.com"]
+    networks = [f"/{one}" for one in domains]
+    names = EngineNames(a_table(a_route("web", networks=networks)), here)
+
+    assert [names.answer(question(f"web.{one}"), WEB) for one in domains] == [None] * len(domains)
