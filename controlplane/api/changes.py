@@ -48,6 +48,7 @@ from controlplane.api.requests import (
     undo_command,
 )
 from controlplane.api.retries import Numbered, Warnings, check_numbered, first_answer, is_stored
+from controlplane.api.setup_steps import warnings_of_early_steps
 from controlplane.api.sidecar_folders import may_leave_folders, notes_on_sidecar_folders
 from controlplane.api.unchecked_ports import notes_on_unchecked_ports
 from controlplane.dispatcher.images import Images
@@ -354,12 +355,14 @@ class Changes:
     async def _released(
         self, state: State, app: AppKey, command: Command, request: Numbered, *origin: str
     ) -> pb.ApplyReply:
-        """Propose a release, and warn if it endangers data or the majority of a database."""
+        """Propose a release, and warn if it endangers data, a majority or a setup step."""
         risks, data = risks_of_change(state, app), given_up(state, app)
         reply = _reply(app.app, await self._measured(command, request, *origin))
-        if risks or data.nodes:
+        if risks or data.nodes or reply.changed:
             after = (await self._reading.look(stale=True)).state
             warnings = (*warnings_of(risks, after), *warnings_of_return(data, after))
+            if reply.changed:
+                warnings += tuple(warnings_of_early_steps(after, app, reply.release))
             self._warnings.add(request, warnings)
             reply.changes.extend(warnings)
         return reply

@@ -26,6 +26,7 @@ from controlplane.api.other_names import notes_on_other_names
 from controlplane.api.outside_volumes import notes_on_outside_volumes
 from controlplane.api.replaced_data import notes_on_other_apps, notes_on_replaced_data
 from controlplane.api.requests import app_named, apply_command, undo_command
+from controlplane.api.setup_steps import warnings_of_early_steps
 from controlplane.api.sidecar_folders import notes_on_sidecar_folders
 from controlplane.api.unchecked_ports import notes_on_unchecked_ports
 from controlplane.dispatcher.images import Images
@@ -120,7 +121,7 @@ def _rehearse(
         raise refusal(course.answer)
     view = plan_of(course)
     warnings = warnings_of(risks_of_change(state, app), course.after)
-    warnings += _warnings_of_return(state, command, app, now)
+    warnings += _warnings_at_start(state, command, app, now)
     warnings = (*warnings, *notes_on_sidecar_folders(course))
     if view.changed and (made := releases.current(course.after, app)) is not None:
         warnings = (*warnings, *notes_on_replaced_data(state, app, made.spec))
@@ -130,11 +131,12 @@ def _rehearse(
     return replace(view, changes=(*view.changes, *warnings), notes=(*view.notes, *notes))
 
 
-def _warnings_of_return(
+def _warnings_at_start(
     state: State, command: ApplyApp | UndoRelease, app: AppKey, now: Millis
 ) -> tuple[str, ...]:
     """As of the start of the release, like those of the change itself: it may be rolled back."""
-    data = given_up(state, app)
-    if not data.nodes:
-        return ()
-    return warnings_of_return(data, play(state, command, app, now, is_late=lambda: True).after)
+    start = play(state, command, app, now, is_late=lambda: True)
+    warnings = warnings_of_return(given_up(state, app), start.after)
+    if isinstance(start.answer, Refused) or not start.answer.changed:
+        return warnings
+    return (*warnings, *warnings_of_early_steps(start.after, app, start.answer.number))
