@@ -54,10 +54,16 @@ def left_out(state: State, then: Release, spec: AppSpec, named: Collection[str] 
 
 def _returning(state: State, then: Release, spec: AppSpec, named: Collection[str]) -> list[str]:
     """Such work in *spec* that is not *named*. Named services may come from earlier releases."""
+    gone = (one for one in spec.services if ServiceKey(*then.app, one.name) not in state.services)
+    work = (one.name for one in gone if one.name not in named and not _is_server(one))
+    return [name for name in work if name in _removed_since(state, _last_with(state, then, name))]
+
+
+def _last_with(state: State, then: Release, name: str) -> Release:
+    """The last release up to *then* with the service. Before, its name may have meant another."""
     kept = state.releases[then.app]
-    removed = _removed_since(state, kept[min(kept)] if named else then).difference(named)
-    gone = {name for name in removed if ServiceKey(*then.app, name) not in state.services}
-    return [one.name for one in spec.services if one.name in gone and not _is_server(one)]
+    earlier = (kept[number] for number in sorted(kept, reverse=True) if number <= then.number)
+    return next((one for one in earlier if name in diffs.by_name(one.spec)), then)
 
 
 def _required_by(names: Iterable[str], spec: AppSpec) -> frozenset[str]:
@@ -115,8 +121,7 @@ def notes(state: State, then: Release, spec: AppSpec, named: Collection[str]) ->
         if not is_off(known[name]):
             yield f"{name} runs again, although it had completed before it was removed"
     for name in _missing(then, spec):
-        had = (n for n, one in state.releases[then.app].items() if name in diffs.by_name(one.spec))
-        number = max((n for n in had if n <= then.number), default=then.number)
+        number = _last_with(state, then, name).number
         how = f"`orbctl undo {then.app.app} {name} {number}` runs it again"
         yield f"{name} is left out: it had completed before it was removed; {how}"
 

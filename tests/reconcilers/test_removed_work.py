@@ -214,3 +214,16 @@ def test_an_undo_names_work_that_it_repeats_unasked(
     assert isinstance(answer, Applied)
     note = "seed runs again, although it had completed before it was removed"
     assert (note in answer.details) is is_told
+
+
+@pytest.mark.parametrize("names", [(), ("web",)])
+def test_a_later_service_with_its_name_returns(names: tuple[str, ...]) -> None:
+    toy = after_removal(JOB)
+    toy.behaviour = lambda _: None
+    needs = (Dependency(service="seed", condition=Condition.STARTED, required=False),)
+    for services in ((SEED, replace(WEB, depends_on=needs)), (WEB,)):
+        toy.apply_app(*services)
+        toy.run(1_200, 20_000)
+    assert toy.release() == (4, ReleaseStatus.DONE, "")
+    toy.do(UndoRelease(app=SHOP, services=names))
+    assert images(toy) == {"web": "app:v1", "seed": "app:v1"}
