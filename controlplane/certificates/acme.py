@@ -167,6 +167,7 @@ class Acme:
         key: bytes,
         proxies_know: Callable[[], Awaitable[None]],
         replaces: str = "",
+        issued_after_ms: int = ISSUED_AFTER_MS,
     ) -> bytes:
         """Order a certificate for the host and key; returns the chain as PEM. *proxies_know*
         returns once every node answers challenges. *replaces* is the identity of the previous
@@ -186,7 +187,7 @@ class Acme:
             chain = found.rstrip() + b"\n"  # the caller appends the key
             await self._aside(lambda: self._check(chain, key, host))
         except AcmeTrouble as trouble:  # count it as issued: directories allow few per week
-            wait = max(trouble.after_ms, ISSUED_AFTER_MS)
+            wait = max(trouble.after_ms, issued_after_ms)
             raise AcmeTrouble(trouble.message, kind=trouble.kind, after_ms=wait) from trouble
         return chain
 

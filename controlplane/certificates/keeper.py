@@ -310,9 +310,8 @@ class Keeper:
             if isinstance(answer, Applied):
                 self._note_had(need, span)
             elif not answer.missing:
-                await self._propose(
-                    FailCertificate(host=host, message=answer.why, after_ms=ISSUED_AFTER_MS)
-                )
+                wait = self._issued_after_ms(need)
+                await self._propose(FailCertificate(host=host, message=answer.why, after_ms=wait))
         except AcmeTrouble as trouble:
             log.warning("no certificate", host=host, why=trouble.message)
             if trouble.kind == RATE_LIMITED:
@@ -335,12 +334,20 @@ class Keeper:
         replaces = ""
         if shown is not None and one is not None and one.source == need.source:
             replaces = await self._outside.aside(partial(pem.renewal_id, shown))
+        wait = self._issued_after_ms(need)
         try:
-            return await acme.certificate(need.host, key, self._proxies_know, replaces) + key
+            return await acme.certificate(need.host, key, self._proxies_know, replaces, wait) + key
         except AcmeTrouble as trouble:
             if not await self._accounts.replace_if_closed(account, trouble):
                 raise
         return await self._asked_for(need)
+
+    def _issued_after_ms(self, need: NeedCertificate) -> int:
+        """The delay after an issued certificate cannot be used. The former one must outlast it."""
+        one = self._state.certificates.get(need.host)
+        if one is None or not one.digest or one.source != need.source:
+            return ISSUED_AFTER_MS
+        return min(ISSUED_AFTER_MS, (one.span.not_after - one.span.not_before) // 6)
 
     async def _proxies_know(self) -> None:
         """Wait until every proxy can answer challenges. Raises AcmeTrouble."""

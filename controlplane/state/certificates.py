@@ -5,6 +5,11 @@ from dataclasses import replace
 from typing import Final, assert_never
 
 from controlplane.state import blobs, events, indexes, room
+from controlplane.state.certificate_delays import (
+    RETRIES_SOONER_RULES,
+    back_off_ms,
+    longest_delay_ms,
+)
 from controlplane.state.commands import Answer, Applied, Refused
 from controlplane.state.own_commands import (
     CertificateCommand,
@@ -34,15 +39,8 @@ from orb.traffic import TLS_AUTO, TLS_OFF
 
 CERTIFICATES_MAX: Final = 10_000
 """Hosts with certificates; more get none and answer without TLS."""
-RETRY_FIRST_MS: Final = Millis(120_000)
-"""The delay after the first failure, which doubles each time. Let's Encrypt accepts five failures
-per name and hour."""
-RETRY_MS_MAX: Final = Millis(6 * 3_600_000)
-"""The longest delay after a failure, unless the directory asks for more."""
 RETRY_AFTER_MS_MAX: Final = Millis(DAY_MS)
 """The longest delay that a directory can ask for."""
-RETRIES_SOONER_RULES: Final = 3
-"""Since these rules, an apply and a new account shorten the delays after failures."""
 FAILURES_AFTER_APPLY_MAX: Final = 4
 """After an apply, at most this many failures count, so that the next request follows within 16
 minutes: a person may have corrected the cause. Let's Encrypt accepts it from a pipeline too."""
@@ -186,7 +184,8 @@ def retry_sooner(state: State, app: AppKey) -> None:
     for host in hosts_in(state, app):
         one = state.certificates.get(host)
         if one is not None and one.failures > FAILURES_AFTER_APPLY_MAX:
-            failed_at = one.retry_at - back_off_ms(one.failures - 1, one.asked_ms)
+            longest = longest_delay_ms(state, one)
+            failed_at = one.retry_at - back_off_ms(one.failures - 1, one.asked_ms, longest)
             at = Millis(failed_at + back_off_ms(FAILURES_AFTER_APPLY_MAX - 1, one.asked_ms))
             state.certificates[host] = replace(one, failures=FAILURES_AFTER_APPLY_MAX, retry_at=at)
 
@@ -359,10 +358,11 @@ def _fail(state: State, stamp: Stamp, command: FailCertificate) -> Answer:
         return Refused(f"no certificate of {command.host} is wanted", missing=True)
     message = command.message[: events.EVENT_CHARACTERS_MAX]
     asked = min(max(command.after_ms, 0), RETRY_AFTER_MS_MAX)
+    longest = longest_delay_ms(state, old)
     state.certificates[command.host] = replace(
         old,
         failures=old.failures + 1,
-        retry_at=Millis(stamp.now + back_off_ms(old.failures, asked)),
+        retry_at=Millis(stamp.now + back_off_ms(old.failures, asked, longest)),
         asked_ms=Millis(asked if state.rules >= RETRIES_SOONER_RULES else 0),
         message=message,
     )
@@ -370,11 +370,6 @@ def _fail(state: State, stamp: Stamp, command: FailCertificate) -> Answer:
         what = f"{command.host} gets no certificate: {message}"
         events.record(state, stamp, "certificate.failed", what, _about(state, command.host))
     return Applied(number=1)
-
-
-def back_off_ms(failures: int, asked_ms: int = 0) -> int:
-    """The delay after that many previous failures; at least what the directory asked for."""
-    return max(asked_ms, min(RETRY_MS_MAX, RETRY_FIRST_MS << min(failures, 16)))
 
 
 def _about(state: State, host: str) -> events.About:
