@@ -249,6 +249,8 @@ class Segments:
         name = f"{_PREFIX}{self._sequence + 1:016d}"
         salt = self._new_salt()
         head = _HEADER.pack(SEGMENT_MAGIC, self._form.version, 0, salt, 0)[:-4]
+        if self.newest() == name:
+            self._size = self._offset  # a failure below deletes it, so the next write must rotate
         try:
             self._disk.create(name, size)
             self._disk.write(name, 0, head + struct.pack("<I", zlib.crc32(head)))
@@ -259,7 +261,7 @@ class Segments:
                 self._disk.remove(name)
             raise
         before = self._last_index()
-        if self._segments and self._segments[-1].name == name:
+        if self.newest() == name:
             self._segments.pop()  # it was created before, but nothing could be written to it
         self._segments.append(Segment(name, before))
         self._salt, self._offset, self._size = salt, _HEADER.size, size

@@ -10,6 +10,7 @@ import pytest
 from controlplane.raft.messages import Append, SnapshotChunk
 from controlplane.raft.storage import Storage
 from tests.raft.lone import Lone
+from tests.raft.simdisk import PowerCut
 from tests.raft.test_founding import write
 from tests.raft.world import World
 
@@ -197,3 +198,23 @@ def test_a_secret_that_replaces_entries_during_a_purge_gets_its_own() -> None:
     lone.wait(40)
 
     assert on_disk(lone, b"hunter2") == []
+
+
+def test_a_purge_on_a_full_disk_does_not_end_a_server_that_crashed_in_the_previous_one() -> None:
+    """The crash may leave a log file without a frame, whose name the next one takes."""
+    outcomes = set()
+    for operations in range(1, 7):
+        lone = lone_with(SECRET)
+        lone.disk.cut_after = operations
+        with pytest.raises(PowerCut):
+            lone.server.storage.begin_file()
+        lone.disk.cut_after = None
+        lone = Lone(disk=lone.disk)
+        lone.machine.forgotten_at, lone.disk.full = 2, True
+        lone.wait(5.5)
+        lone.disk.full = False
+
+        append(lone, 2, 1, OTHER)
+
+        outcomes.add((lone.server.failure, Lone(disk=lone.disk).server.journal.last_index))
+    assert outcomes == {(None, 3)}
