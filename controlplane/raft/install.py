@@ -205,7 +205,7 @@ class Install(Membership, History):
 
         def done(result: bytes | Exception) -> None:
             progress.chunk_after = self.around.clock() + self.settings.election_max_s
-            if isinstance(result, Exception):
+            if isinstance(result, Exception) or not result:  # the file may have been emptied
                 if progress.snapshot is info:
                     progress.snapshot = None  # resend_pieces starts with the newest one
             elif self.term == term and self.state == RaftState.LEADER:
