@@ -99,6 +99,20 @@ BUGS = (
         "tests/raft/test_simulation.py",
     ),
     Bug(
+        "a-purge-leaves-entries",
+        "controlplane/raft/segments.py",
+        "min([index, *(segment.lowest_index - 1 for segment in self._segments)])",
+        "index",
+        "tests/raft/test_simulation.py",
+    ),
+    Bug(
+        "a-replaced-log-file-is-not-noticed",
+        "controlplane/raft/data_files.py",
+        "is_gone(disk, self.name, *self.written)",
+        "False",
+        "tests/raft/test_simulation.py",
+    ),
+    Bug(
         "commits-an-older-term",
         "controlplane/raft/replication.py",
         "if index > self.commit_index and self.journal.term_at(index) == self.term:",

@@ -29,6 +29,8 @@ class SimDisk:
         self._kills = kills
         self._files: dict[str, File] = {}
         self._durable_names: dict[str, File] = {}
+        self._deleted: dict[str, File] = {}
+        """Files that another program has deleted, to which the server still writes."""
         self.full = False
         self.cut_after: int | None = None
         self.torn = 0
@@ -47,11 +49,12 @@ class SimDisk:
     def create(self, name: str, allocate: int = 0) -> None:
         self._operation()
         self._room()
+        self._deleted.pop(name, None)
         file = self._files[name] = File()
         file.data = bytearray(allocate)
 
     def write(self, name: str, offset: int, data: bytes) -> None:
-        file = self._file(name).data
+        file = self._opened(name).data
         if self.full and self._rng.random() < 0.5:
             data, part = data[: len(data) // 2], True
         else:
@@ -66,12 +69,12 @@ class SimDisk:
 
     def sync(self, name: str) -> None:
         self._operation()
-        file = self._file(name)
+        file = self._opened(name)
         file.synced = bytes(file.data)
 
     def truncate(self, name: str, size: int) -> None:
         self._operation()
-        del self._file(name).data[size:]
+        del self._opened(name).data[size:]
 
     def rename(self, old: str, new: str) -> None:
         self._operation()
@@ -85,6 +88,18 @@ class SimDisk:
     def sync_names(self) -> None:
         self._operation()
         self._durable_names = dict(self._files)
+
+    def replace(self, name: str, content: bytes | None) -> None:
+        """Another program puts a new file in the place of this one, or deletes it."""
+        if name in self._files:
+            self._deleted.setdefault(name, self._files.pop(name))
+        if content is not None:
+            file = self._files[name] = File()
+            file.data, file.synced = bytearray(content), content
+        self._durable_names = dict(self._files)
+
+    def close_files(self) -> None:
+        self._deleted.clear()
 
     def crash(self) -> None:
         """Keep what was synced; of the rest, any sectors in any order (or none).
@@ -123,6 +138,9 @@ class SimDisk:
                 result[at : at + len(new)] = new
         return result
 
+    def _opened(self, name: str) -> File:
+        return self._deleted.get(name) or self._file(name)
+
     def _file(self, name: str) -> File:
         try:
             return self._files[name]
@@ -153,7 +171,7 @@ class SimWorker:
         self._delay = delay
         self._cut = cut
         self._jobs: list[Callable[[], None]] = []
-        self._busy = False
+        self._due: Callable[[], None] | None = None
 
     def submit(self, work: Callable[[], T], done: Callable[[T | Exception], None]) -> None:
         def job() -> None:
@@ -165,18 +183,26 @@ class SimWorker:
                 return
             except Exception as error:  # noqa: BLE001 - handed over
                 result = error
-            self._at(self._delay() / 4, lambda: self._finished(done, result))
+            self._after(self._delay() / 4, lambda: self._finished(done, result))
 
         self._jobs.append(job)
-        if not self._busy:
+        if self._due is None:
             self._next()
 
+    def finish(self) -> None:
+        """Do all jobs now. The life of the server must end before time goes on."""
+        while self._due is not None:
+            self._due()
+
     def _next(self) -> None:
-        self._busy = True
-        self._at(self._delay(), self._jobs.pop(0))
+        self._after(self._delay(), self._jobs.pop(0))
+
+    def _after(self, delay: float, do: Callable[[], None]) -> None:
+        self._due = do
+        self._at(delay, do)
 
     def _finished(self, done: Callable[[T | Exception], None], result: T | Exception) -> None:
         done(result)
-        self._busy = False
+        self._due = None
         if self._jobs:
             self._next()

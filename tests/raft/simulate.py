@@ -2,6 +2,7 @@
 
 `python -m tests.raft.simulate --runs 10000 --seed 1 --keep runs.json`: with --keep it can be
 interrupted and given again, and goes on where it was, as long as the code is the same.
+Each seed runs twice: the second time with purges and lost files.
 """
 
 import argparse
@@ -15,6 +16,7 @@ from pathlib import Path
 
 from orb.errors import OrbError
 from tests.raft.faults import run_seed
+from tests.raft.file_faults import run_file_seed
 from tests.raft.ledger import Broken
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -25,7 +27,7 @@ BUSY_EVERY = 7
 """Every so many runs have busy clients; what the others save goes into more runs."""
 CALM_S = 0.15
 SAVE_EVERY_RUNS = 25
-SIMULATION = ("faults.py", "ledger.py", "simdisk.py", "world.py")
+SIMULATION = ("faults.py", "file_faults.py", "ledger.py", "simdisk.py", "world.py")
 
 
 def code() -> str:
@@ -66,10 +68,11 @@ class Tally:
         try:
             pace_s = 0.05 if seed % BUSY_EVERY == 0 else CALM_S
             self.total += run_seed(seed, seconds, pace_s=pace_s)
+            self.total += run_file_seed(seed, seconds, pace_s=pace_s)
         except (Broken, AssertionError, OrbError) as error:
             self.broken[seed] = f"{type(error).__name__} {error}"
             sys.stdout.write(f"seed {seed}, {seconds} s: {self.broken[seed]}\n")
-        self.seconds += seconds
+        self.seconds += 2 * seconds
         self.next = seed + 1
 
     def save(self) -> None:

@@ -3,11 +3,13 @@
 import os
 import subprocess
 import sys
+from collections import Counter
 from pathlib import Path
 
 import pytest
 
 from tests.raft.faults import is_short, run_seed
+from tests.raft.file_faults import run_file_seed
 from tests.raft.test_trouble import leader_of, others
 from tests.raft.world import World
 from tests.soak import blocks
@@ -46,6 +48,15 @@ def test_nothing_acknowledged_is_lost_doubled_or_different(block: int) -> None:
         counts = run_seed(seed, seconds=12.0)
         assert counts["acknowledged"] > 50
         assert counts["reads"] > 0
+
+
+@pytest.mark.parametrize("block", blocks(6, tested=1))
+def test_purges_leave_no_secret_and_a_stop_stores_lost_files(block: int) -> None:
+    counts: Counter[str] = Counter()
+    for seed in range(block * 20, (block + 1) * 20):
+        counts += run_file_seed(seed)
+    assert counts["purges"] > 100
+    assert counts["repairs at a stop"] > 5
 
 
 def test_a_run_is_the_same_in_every_process() -> None:

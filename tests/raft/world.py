@@ -30,6 +30,9 @@ SMALL = RaftSettings(
 class Host:
     """A machine: its disk stays, its server comes and goes."""
 
+    settings = SMALL
+    new_machine = Machine
+
     def __init__(self, world: "World", name: str, bootstrap: Configuration) -> None:
         self.world = world
         self.name = name
@@ -51,7 +54,7 @@ class Host:
         if self.gone:
             return
         world, life = self.world, self.life
-        self.machine = Machine(self.name, world.ledger)
+        self.machine = self.new_machine(self.name, world.ledger)
         self._scheduled = False
 
         def at(delay: float, do: Callable[[], None]) -> None:
@@ -72,7 +75,7 @@ class Host:
         storage = Storage(self.disk, SMALL.segment_bytes, lambda: world.rng.randbytes(8))
         try:
             self.server = HardenedSyncObj(
-                self.name, self.bootstrap, self.machine, storage, SMALL, around
+                self.name, self.bootstrap, self.machine, storage, self.settings, around
             )
         except PowerCut:
             self.crash()
@@ -152,7 +155,10 @@ class Host:
 class World:
     """Time, the network, the clients, and the ledger that checks them all."""
 
-    def __init__(self, seed: int, servers: int = 3, *, kills: bool = False) -> None:
+    def __init__(
+        self, seed: int, servers: int = 3, *, kills: bool = False, new_host: type[Host] = Host
+    ) -> None:
+        self._new_host = new_host
         self.rng = random.Random(seed)
         self.kills = kills
         """Some crashes are of the process only: what was written is still there (SimDisk)."""
@@ -172,7 +178,7 @@ class World:
         self.names = servers
         names = [f"s{n}" for n in range(1, servers + 1)]
         config = {name: MemberRecord(f"{name}:1", votes=True) for name in names}
-        self.hosts = {name: Host(self, name, config) for name in names}
+        self.hosts = {name: new_host(self, name, config) for name in names}
         for host in self.hosts.values():
             host.start()
 
@@ -183,7 +189,7 @@ class World:
             name = f"s{self.names}"
         else:
             self.hosts[name].crash()
-        host = self.hosts[name] = Host(self, name, {})
+        host = self.hosts[name] = self._new_host(self, name, {})
         host.start()
         return host
 
