@@ -131,7 +131,7 @@ sim-dead-agents: $(VENV)/.tools ## Worlds in which a database runs on without it
 sim-renames: $(VENV)/.tools ## Worlds in which users also rename nodes: make sim-renames WORLDS=200 SEED=1
 	@$(BIN)/python -m tests.simulation --seed $(SEED) --mixed $(WORLDS) --renames
 
-sim-raft: $(VENV)/.tools ## Simulated runs of agreement: make sim-raft RUNS=10000 SEED=1 (an hour)
+sim-raft: $(VENV)/.tools ## Simulated runs of agreement: make sim-raft RUNS=10000 SEED=1 (hours)
 	@$(BIN)/python -m tests.raft.simulate --runs $(RUNS) --seed $(SEED) --keep .sim-raft-$(SEED).json
 
 bench: $(VENV)/.tools ## Measure, and print the command that repeats each figure
