@@ -110,6 +110,8 @@ def drain(
     whose volumes lie there, it fails and names them. Global services do not move: they stop there
     until `orbctl uncordon`, and their volumes stay. So does the data of replicas that are scaled
     down or have ended, and of deleted apps: a warning names them.
+
+    A job that joins another container, as with `network_mode: service:…`, stops when that leaves.
     """
     import asyncio
 

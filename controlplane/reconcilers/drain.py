@@ -38,8 +38,7 @@ from controlplane.reconcilers.replica_tasks import (
 from controlplane.reconcilers.silent_nodes import informed_at
 from controlplane.reconcilers.surplus_tasks import lasting_parts
 from controlplane.reconcilers.survey import Survey
-from controlplane.scheduler.affinity import tasks_joining
-from controlplane.state import colocation, lost_work
+from controlplane.state import colocation
 from controlplane.state.commands import CreateTasks, StopTasks
 from controlplane.state.last_tasks import (
     ended_by_itself,
@@ -77,22 +76,14 @@ def is_awaited(survey: Survey, task: Task) -> bool:
     return not (is_due and node.availability is Availability.DRAINING)
 
 
-def stays_for_work(survey: Survey, task: Task) -> bool:
-    """Whether the task is awaited, or has been joined by awaited work that is declared to end.
-    A restart policy does not say that: a sidecar with `on-failure` may run for ever."""
-    state = survey.state
-    sidecars = (state.tasks[one] for one in tasks_joining(state, [task.id]))
-    awaited = (state.services[one.replica.owner] for one in sidecars if is_awaited(survey, one))
-    return is_awaited(survey, task) or any(
-        one.spec.is_job or lost_work.is_awaited(state, one) for one in awaited
-    )
-
-
 def leaves_with_its_service(survey: Survey, task: Task) -> bool:
-    """Whether the task has joined a container that a drain does not keep for it."""
+    """Whether the task has joined a container that leaves. A drain keeps none for a job: the other
+    sidecars of that container could neither restart nor be updated meanwhile."""
     joined = filter(None, map(survey.state.tasks.get, task.beside))
-    return is_cut_off(survey.state, task) or not all(
-        one.ended or is_bound(survey, one) or stays_for_work(survey, one) for one in joined
+    return is_cut_off(survey.state, task) or any(
+        leaves_with_its_service(survey, one) if one.beside else not is_awaited(survey, one)
+        for one in joined
+        if not (one.ended or is_bound(survey, one))
     )
 
 
@@ -341,7 +332,7 @@ def _to_move(survey: Survey, leaving: Sequence[Place], plan: DrainPlan) -> Itera
     for place in leaving:
         has_to_stop_first = must_stop_first(survey, place)
         must_move = all(survey.is_leaving(task) for task in place.wanted)
-        can_move = not any(is_bound(survey, t) or stays_for_work(survey, t) for t in place.wanted)
+        can_move = not any(is_bound(survey, t) or is_awaited(survey, t) for t in place.wanted)
         if not (must_move and can_move and survey.now >= next_try_at(place)):
             continue
         if has_to_stop_first and (plan.is_full or _follows_later(survey, place)):

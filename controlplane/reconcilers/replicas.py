@@ -6,7 +6,7 @@ from typing import Final
 
 from controlplane.reconcilers.braked import is_kept_serving
 from controlplane.reconcilers.dependencies import is_opening, starts_no_tasks
-from controlplane.reconcilers.drain import stays_for_work
+from controlplane.reconcilers.drain import is_awaited
 from controlplane.reconcilers.moving_databases import is_predecessor
 from controlplane.reconcilers.replica_tasks import Place, is_cut_off, is_over, place_of
 from controlplane.reconcilers.survey import Survey
@@ -193,15 +193,8 @@ def _surplus_of(survey: Survey, place: Place) -> Iterator[tuple[str, Task]]:
 
 def _stays_for_now(survey: Survey, task: Task) -> bool:
     """Whether a surplus task of a global service stays."""
-    works = _stays_with_work(survey, task) and not is_cut_off(survey.state, task)
+    works = is_awaited(survey, task) and not is_cut_off(survey.state, task)
     return works or is_kept_serving(survey, task)
-
-
-def _stays_with_work(survey: Survey, task: Task) -> bool:
-    """A service that stays on a drained node still serves, so it keeps all its sidecars."""
-    joined = filter(None, map(survey.state.tasks.get, task.beside))
-    is_needed = any(one.wanted and _stays_with_work(survey, one) for one in joined)
-    return stays_for_work(survey, task) or (is_needed and survey.is_leaving(task))
 
 
 def _serves_on(survey: Survey, place: Place, task: Task) -> bool:

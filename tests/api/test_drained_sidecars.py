@@ -1,12 +1,11 @@
-"""A drain waits for a job that joins another container, and names only what it waits for."""
+"""A sidecar leaves a drained node with its service. The drain names only what it waits for."""
 
 from dataclasses import replace
 
 import pytest
 
 from controlplane.api.nodes import node_view
-from controlplane.state.commands import SetAvailability
-from orb.ids import Millis, NodeName
+from orb.ids import NodeName
 from orb.lifecycle import Availability
 from orb.spec import Mode, RestartCondition, RestartPolicy, ServiceSpec
 from tests.api.looks import a_look
@@ -26,6 +25,11 @@ APPS = {
     "stops first": (replace(DB, update=STOP_FIRST), JOB),
     "global": (replace(DB, mode=Mode.GLOBAL), replace(JOB, mode=Mode.GLOBAL_JOB)),
     "chain": (a_service_spec("vpn", replicas=1), joining("db", "vpn", replicas=1), JOB),
+    "chain of work": (
+        a_service_spec("vpn", replicas=1),
+        replace(joining("db", "vpn", replicas=1), restart=RETRIES),
+        JOB,
+    ),
     "migration": (DB, replace(SIDE, restart=ONCE), a_service_spec(depends_on=after("side"))),
 }
 
@@ -41,21 +45,12 @@ def shown(toy: Real) -> tuple[int, tuple[str, ...]]:
     return view.tasks, view.jobs
 
 
-@pytest.mark.parametrize("finishes", [True, False])
 @pytest.mark.parametrize("app", APPS)
-def test_the_joined_container_stays_as_long_as_the_job(app: str, *, finishes: bool) -> None:
+def test_a_job_that_leaves_with_its_service_is_not_named(app: str) -> None:
     toy = draining(*APPS[app])
-    tasks, _ = shown(toy)
-    toy.run(200, step_ms=4_000)
-    assert shown(toy) == (tasks, ("shop.side/1",))
-    if finishes:
-        end(toy, "side")
-    else:
-        toy.do(
-            SetAvailability(node=N1, availability=Availability.DRAINING, job_timeout_ms=Millis(0))
-        )
+    _, named = shown(toy)
     toy.run(30)
-    assert shown(toy) == (0, ())
+    assert (named, shown(toy)) == ((), (0, ()))
 
 
 @pytest.mark.parametrize("policy", [ONCE, RETRIES])
@@ -75,10 +70,21 @@ def test_it_may_finish_beside_a_service_that_cannot_leave() -> None:
     assert shown(toy) == (2, ("shop.side/1",))
 
 
-def test_a_global_service_that_stays_keeps_its_other_sidecars() -> None:
-    toy = draining(*APPS["global"], replace(SIDE, name="proxy", mode=Mode.GLOBAL))
+def test_it_may_finish_in_a_chain_that_begins_with_awaited_work() -> None:
+    first, *others = APPS["chain"]
+    toy = draining(replace(first, restart=ONCE), *others)
     toy.run(30)
-    meanwhile = shown(toy)
-    end(toy, "side")
+    assert shown(toy) == (3, ("shop.side/1", "shop.vpn/1"))
+
+
+def test_a_job_does_not_keep_a_crashed_sidecar_down() -> None:
+    toy = draining(DB, JOB, replace(SIDE, name="proxy"))
+    end(toy, "proxy", exit_code=1)
+    assert toy.living() == [f"{name}/1@n2 r1 RUNNING" for name in ("db", "proxy", "side")]
+
+
+def test_a_job_does_not_hold_up_a_new_sidecar() -> None:
+    toy = draining(DB, JOB)
+    toy.apply_app(DB, JOB, replace(SIDE, name="proxy"))
     toy.run(30)
-    assert (meanwhile, shown(toy)) == ((3, ("shop.side/1",)), (0, ()))
+    assert toy.where("proxy/1") == ["n2"]
