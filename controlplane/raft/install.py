@@ -64,14 +64,14 @@ class Install(Membership, History):
         if enough and now >= self._make_after and not newer:
             self.make_snapshot()
 
-    def make_snapshot(self, *, again: bool = False) -> None:
+    def make_snapshot(self) -> None:
         """Copy the state now; encode and write it in another thread. Does nothing while another
-        snapshot is written. With *again*, also if the newest one has this state."""
+        snapshot is written."""
         if self._making:
             return
         index = self.last_applied
         term = self.journal.term_at(index)
-        if term is None or (self.snapshot and index <= self.snapshot.index and not again):
+        if term is None or (self.snapshot and index <= self.snapshot.index):
             return
         self._making = True
         applied, self._bytes_applied = self._bytes_applied, 0
@@ -113,11 +113,8 @@ class Install(Membership, History):
 
     def _use_snapshot(self, info: SnapshotInfo) -> None:
         """Shorten the log now that the snapshot is durable and verified."""
-        if self.snapshot is None or info.index >= self.snapshot.index:
+        if self.snapshot is None or info.index > self.snapshot.index:
             self.snapshot = info
-        for one in self.progress.values():
-            if one.snapshot is not None and one.snapshot.name == info.name:
-                one.snapshot = None  # its file was written again, and may have another size
         self.forget_configs_before(info.index)
         floor = min(self._keep_from(info.index), self.journal.durable_index, self.last_applied)
         if floor > self.journal.first_index:
@@ -211,9 +208,6 @@ class Install(Membership, History):
             if isinstance(result, Exception) or not result:  # the file may have been emptied
                 if progress.snapshot is info:
                     progress.snapshot = None  # resend_pieces starts with the newest one
-                is_lost = result == b"" or isinstance(result, FileNotFoundError)
-                if is_lost and info is self.snapshot and self.around.clock() >= self._make_after:
-                    self.make_snapshot(again=True)  # maybe nothing commits without this follower
             elif self.term == term and self.state == RaftState.LEADER:
                 piece = SnapshotChunk(term, info.index, info.term, offset, info.size, result)
                 self.send(peer, piece)

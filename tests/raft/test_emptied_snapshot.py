@@ -1,8 +1,7 @@
-"""Another program empties or deletes the snapshot that a leader sends."""
-
-import pytest
+"""Another program empties the snapshot that a leader sends."""
 
 from tests.raft.test_founding import write
+from tests.raft.test_stop_without_files import data_files, kept_files, put_in_place
 from tests.raft.test_trouble import leader_of, others
 from tests.raft.world import World
 
@@ -26,22 +25,26 @@ def test_the_follower_gets_the_next_one() -> None:
     assert away.machine.rows == leader.machine.rows
 
 
-@pytest.mark.parametrize("content", [b"", None], ids=["emptied", "deleted"])
-def test_it_is_written_again_if_nothing_commits_without_the_follower(content: bytes | None) -> None:
+def test_a_backup_in_its_place_stays_whole_and_a_restart_serves_the_follower() -> None:
     world = World(1, 3)
     world.run(5.0)
     leader = leader_of(world)
     away, other = others(world, leader)
     away.crash()
     write(world, 100)
-    assert leader.server is not None
-    leader.server.make_snapshot()
+    backup = data_files(leader.disk)
+    write(world, 100)
     world.run(40.0)
-    (name,) = (name for name in leader.disk.names() if name.startswith("snapshot-"))
-    leader.disk.replace(name, content)
-
-    other.crash()
+    put_in_place(leader.disk, backup)
     away.start()
+    world.run(3.0)
+
+    assert leader.server is not None
+    leader.server.store_lost_files()
+    leader.crash()
+    other.crash()
+    leader.start()
     world.run(15.0)
 
+    assert kept_files(leader.disk) == backup
     assert away.machine.rows == leader.machine.rows
