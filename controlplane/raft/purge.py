@@ -68,7 +68,8 @@ class Purge(Install):
         return self.storage.begin_file()
 
     def _closed(self, end: int) -> None:
-        self._closed_at = end
+        """Files without entries do not tell where the log ends; the snapshot does."""
+        self._closed_at = max(end, self.snapshot.index if self.snapshot else 0)
 
     def _dropped_to(self, end: int) -> None:
         self._purged_to, self._closed_at = end, None

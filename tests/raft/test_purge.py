@@ -218,3 +218,17 @@ def test_a_purge_on_a_full_disk_does_not_end_a_server_that_crashed_in_the_previo
 
         outcomes.add((lone.server.failure, Lone(disk=lone.disk).server.journal.last_index))
     assert outcomes == {(None, 3)}
+
+
+def test_an_idle_server_that_restarts_with_a_log_without_entries_purges_once() -> None:
+    lone = lone_with(SECRET, OTHER)
+    lone.machine.forgotten_at = 3
+    lone.wait(7)
+    lone = Lone(disk=lone.disk)
+    lone.machine.forgotten_at = 3  # as the real state has it after every restore
+    lone.wait(7)
+    before = lone.disk.names()
+
+    lone.wait(35)
+
+    assert lone.disk.names() == before
