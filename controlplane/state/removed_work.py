@@ -1,7 +1,7 @@
 """Remembers completed work that a release has removed, so that going back does not repeat it: it
 may have been a task that empties a database or restores a dump."""
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from itertools import pairwise
 from typing import Final
@@ -19,6 +19,9 @@ STAYS_REMOVED_RULES: Final = 3
 """Since these rules, an undo or rollback leaves out completed work that was removed since."""
 NAMES_MAX: Final = 5
 """Services in the note of a rollback; the rest are counted."""
+
+_Named = Mapping[str, Release]
+"""The services that an undo names, each with the release to which it returns."""
 
 
 def remember(state: State, number: int, service: Service) -> None:
@@ -41,22 +44,26 @@ def remember_earlier(state: State) -> None:
                 kept[number] = replace(kept[number], removed_work=names)
 
 
-def left_out(state: State, then: Release, spec: AppSpec, named: Collection[str] = ()) -> AppSpec:
+def left_out(state: State, then: Release, spec: AppSpec, named: _Named | None = None) -> AppSpec:
     """*spec*, which restores the release *then*, without such work that no other service needs.
     If only *named* services return, these stay."""
     known = diffs.by_name(spec)
-    staying = _required_by(known.keys() - _returning(state, then, spec, named), spec)
+    staying = _required_by(known.keys() - _returning(state, then, spec, named or {}), spec)
     if not staying or len(staying) == len(known):
         return spec
     services = [one for one in spec.services if one.name in staying]
     return replace(limited(spec, services), volumes=spec.volumes)
 
 
-def _returning(state: State, then: Release, spec: AppSpec, named: Collection[str]) -> list[str]:
-    """Such work in *spec* that is not *named*. Named services may come from earlier releases."""
-    gone = (one for one in spec.services if ServiceKey(*then.app, one.name) not in state.services)
-    work = (one.name for one in gone if one.name not in named and not _is_server(one))
-    return [name for name in work if name in _removed_since(state, _last_with(state, then, name))]
+def _returning(state: State, then: Release, spec: AppSpec, named: _Named) -> list[str]:
+    """Such work in *spec* that is not *named*. Each named service brings that of its own release:
+    in another one, the name may mean something else."""
+    removed = set() if named else _removed_since(state, then)
+    for name, source in named.items():
+        if work := _removed_since(state, source).difference(named):
+            removed |= work.intersection(needed_by([name], diffs.by_name(source.spec)))
+    gone = {name for name in removed if ServiceKey(*then.app, name) not in state.services}
+    return [one.name for one in spec.services if one.name in gone and not _is_server(one)]
 
 
 def _last_with(state: State, then: Release, name: str) -> Release:
@@ -114,7 +121,7 @@ def _is_server(spec: ServiceSpec) -> bool:
     return not spec.is_job and (restarts or serves)
 
 
-def notes(state: State, then: Release, spec: AppSpec, named: Collection[str]) -> Iterator[str]:
+def notes(state: State, then: Release, spec: AppSpec, named: _Named) -> Iterator[str]:
     """Messages about the work of *then* that *spec* leaves out, or repeats if not *named*."""
     known = diffs.by_name(spec)
     for name in _returning(state, then, spec, named):

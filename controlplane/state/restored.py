@@ -155,13 +155,8 @@ def _with_services_undone(state: State, command: UndoRelease, now: Release) -> R
     if one of them has none."""
     found: dict[int, list[str]] = {}
     for name in dict.fromkeys(command.services):
-        part = _version_of(name)
-        before = (
-            _before(state, command, _since(state, now, part), part)
-            if command.to is None
-            else state.releases[now.app].get(command.to)
-        )
-        if before is None or part(before.spec) is None:
+        before = target_of(state, command, now, name)
+        if before is None or _version_of(name)(before.spec) is None:
             return None
         found.setdefault(before.number, []).append(name)
     spec = now.spec
@@ -171,6 +166,14 @@ def _with_services_undone(state: State, command: UndoRelease, now: Release) -> R
             then = beside_others(spec, then, names)
         spec = with_services(spec, _with_counts_of(now.spec, then), names)
     return replace(state.releases[now.app][max(found)], spec=spec)
+
+
+def target_of(state: State, command: UndoRelease, now: Release, name: str) -> Release | None:
+    """The release to which a service returns that the undo names; None if there is none."""
+    if command.to is not None:
+        return state.releases[now.app].get(command.to)
+    part = _version_of(name)
+    return _before(state, command, _since(state, now, part), part)
 
 
 def with_secrets_in_use(

@@ -37,6 +37,7 @@ from controlplane.state.restored import (
     is_other_version,
     is_restored,
     target,
+    target_of,
     undone_spec,
     with_later_counts,
     with_secrets_in_use,
@@ -98,8 +99,10 @@ def _restore(
         return Refused(complete)
     found = replace(found, spec=complete)
     spec = undone_spec(state, command, found)
-    spec = removed_work.left_out(state, found, spec, command.services)
-    work = tuple(removed_work.notes(state, found, spec, command.services))
+    names = dict.fromkeys(command.services)
+    named = {name: target_of(state, command, now, name) or found for name in names}
+    spec = removed_work.left_out(state, found, spec, named)
+    work = tuple(removed_work.notes(state, found, spec, named))
     refused = objections.to_spec(state, command.app, spec, command.reason)
     if not refused and command.services:
         refused = _why_not_alone(spec, now, state.releases[now.app][found.number])

@@ -227,3 +227,18 @@ def test_a_later_service_with_its_name_returns(names: tuple[str, ...]) -> None:
     assert toy.release() == (4, ReleaseStatus.DONE, "")
     toy.do(UndoRelease(app=SHOP, services=names))
     assert images(toy) == {"web": "app:v1", "seed": "app:v1"}
+
+
+def test_a_later_service_with_its_name_does_not_let_the_work_return() -> None:
+    """web returns to release 1, which has the job; api to release 3, which has the server."""
+    needs = (Dependency(service="seed", condition=Condition.STARTED, required=False),)
+    toy = after_removal(JOB, replace(WEB, depends_on=needs))
+    toy.behaviour = lambda _: None
+    web = a_service_spec(replicas=1, image="app:v2")
+    server = a_service_spec("seed", replicas=1, image="server:v1")
+    for services in ((replace(WEB, name="api"), server, web), (replace(web, name="api"), web)):
+        toy.apply_app(*services)
+        toy.run(1_200, 20_000)
+    assert toy.release() == (4, ReleaseStatus.DONE, "")
+    toy.do(UndoRelease(app=SHOP, services=("api", "web")))
+    assert images(toy) == {"api": "app:v1", "web": "app:v1"}
