@@ -10,6 +10,7 @@ from controlplane.api.late_moves import why_they_stay
 from controlplane.api.look import Filter, Look, amounts, option_for
 from controlplane.api.mesh import mesh_of, why_without_blocks
 from controlplane.api.moving_databases import moves
+from controlplane.api.tied_tasks import data_owners, is_tied, returning_to
 from controlplane.api.traffic import troubles_of_node
 from controlplane.api.unreached_nodes import unreached_nodes
 from controlplane.reconcilers.arrivals import Arrival
@@ -21,10 +22,9 @@ from controlplane.reconcilers.drain import (
     why_it_is_kept,
     why_successor_fails,
 )
-from controlplane.reconcilers.replica_tasks import is_over, place_of
 from controlplane.reconcilers.replicas import kept_as_surplus
 from controlplane.scheduler.process_nodes import PROCESSES
-from controlplane.state import colocation, homes
+from controlplane.state import colocation
 from controlplane.state.kept_databases import kept_replicas
 from controlplane.state.scaling import TURNED_OFF
 from controlplane.state.tables import Node, State, Task
@@ -33,7 +33,7 @@ from orb.ids import ReplicaKey, ServiceKey
 from orb.images import is_identity
 from orb.lifecycle import Availability, NodeStatus
 from orb.resources import Resources
-from orb.spec import DEFAULT_ENVIRONMENT, REPLICAS_MAX
+from orb.spec import DEFAULT_ENVIRONMENT
 
 NAMES_MAX: Final = 5
 """Names in one sentence; the rest are counted."""
@@ -90,7 +90,7 @@ def node_view(look: Look, node: Node, peers_max: int | None = None) -> NodeView:
         blocks=node.blocks,
         without_blocks=why_without_blocks(look.state, node),
         mesh=mesh_of(look, node, peers_max),
-        tied_tasks=sum(homes.ties_to_node(look.state, each) for each in _to_move(look, node)),
+        tied_tasks=sum(is_tied(look, each) for each in _to_move(look, node)),
         last_images=tuple(_turned_off_with_image(look, node)),
         idle_data=tuple(_idle_data(look, node)),
         databases=tuple(map(full_name, with_databases(look, node))),
@@ -137,22 +137,6 @@ def _arrivals(look: Look, node: Node) -> list[Arrival]:
         return []
     known = {one.replica for one in moves(look, node)}
     return [one for one in look.arrivals_from(node.name) if one.replica not in known]
-
-
-def _returning(look: Look, node: Node) -> Iterator[ReplicaKey]:
-    """The replicas that do not run on a node now, but will start there by themselves because of
-    their data: with the next request, under load, after a failure, or once there is room."""
-    state = look.state
-    for key in look.with_data_on(node.name):
-        service = state.services.get(key.owner)
-        if service is None or service.spec.is_global or service.spec.is_job:
-            continue
-        spec, place = service.spec, place_of(state, service, key)
-        most = spec.replicas if spec.autoscale is None else spec.autoscale.bounded(REPLICAS_MAX)
-        if place is None or key.number > most or homes.data_home(state, key) != node.name:
-            continue
-        if not is_over(place, look.now) and all(task.node is None for task in place.wanted):
-            yield key
 
 
 def _is_spare(state: State, key: ReplicaKey) -> bool:
@@ -204,16 +188,16 @@ def obstacles(look: Look, node: Node) -> Iterator[str]:
     has room."""
     if node.availability is not Availability.DRAINING:
         return
-    tasks, returning = _to_move(look, node), list(_returning(look, node))
+    tasks, returning = _to_move(look, node), list(returning_to(look, node))
     needed = [key for key in returning if not _is_spare(look.state, key)]
-    tied = [task for task in tasks if homes.ties_to_node(look.state, task)]
+    tied = [task for task in tasks if is_tied(look, task)]
     movable = [task for task in tasks if task not in tied]
     waits = _without_node(look, node, movable)
     if bound := [*(task.replica for task in tied), *needed]:
-        yield f"the volumes of {_replicas(bound)} lie there{_way_out(look, node, bound)}"
+        yield f"{_volumes(look, node, bound)}{_way_out(look, node, bound)}"
     if spare := [key for key in returning if _is_spare(look.state, key)]:
         yield (
-            f"the volumes of {_replicas(spare)} lie there. Autoscaling has removed these replicas, "
+            f"{_volumes(look, node, spare)}. Autoscaling has removed these replicas, "
             "and starts them there again under load unless you lower its `max`; with named "
             "volumes they wait for the node also after `orbctl forget`"
         )
@@ -241,6 +225,13 @@ def obstacles(look: Look, node: Node) -> Iterator[str]:
     elif waits:
         yield f"no other node takes {_replicas(list(waits))}: {next(iter(waits.values()))}"
     yield from _held_by_tasks(look, [task for task in movable if task.replica not in waits])
+
+
+def _volumes(look: Look, node: Node, bound: Sequence[ReplicaKey]) -> str:
+    owners = dict.fromkeys(data_owners(look.state, node, bound))
+    others = [key for key in dict.fromkeys(bound) if key not in owners]
+    beside = f", and {_replicas(others)} must be on the same node" if others else ""
+    return f"the volumes of {_replicas([*owners])} lie there{beside}"
 
 
 def _held_by_tasks(look: Look, tasks: Sequence[Task]) -> Iterator[str]:
