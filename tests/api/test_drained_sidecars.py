@@ -4,8 +4,12 @@ from dataclasses import replace
 
 import pytest
 
+from controlplane.api.look import Filter
 from controlplane.api.nodes import node_view
-from orb.ids import NodeName
+from controlplane.api.status import status
+from controlplane.scheduler import schedule
+from controlplane.state.commands import SetAvailability
+from orb.ids import Millis, NodeName
 from orb.lifecycle import Availability
 from orb.spec import Mode, RestartCondition, RestartPolicy, ServiceSpec
 from tests.api.looks import a_look
@@ -88,3 +92,15 @@ def test_a_job_does_not_hold_up_a_new_sidecar() -> None:
     toy.apply_app(DB, JOB, replace(SIDE, name="proxy"))
     toy.run(30)
     assert toy.where("proxy/1") == ["n2"]
+
+
+def test_status_names_a_sidecar_that_stays_down_beside_an_awaited_service() -> None:
+    toy = draining(replace(DB, restart=RETRIES), SIDE)
+    end(toy, "side", exit_code=1)
+    toy.run(120, step_ms=4_000)
+    look = replace(a_look(toy.state), now=toy.now, pending=schedule(toy.state, toy.now).pending)
+    why = "shop.db/1, with which it must be, is on n1, which takes no new tasks"
+    assert status(look, Filter()).problems == (f"shop.side: 1 of 1 not ready: {why}",)
+    toy.do(SetAvailability(node=N1, availability=Availability.DRAINING, job_timeout_ms=Millis(0)))
+    toy.run(30)
+    assert toy.living() == ["db/1@n2 r1 RUNNING", "side/1@n2 r1 RUNNING"]
