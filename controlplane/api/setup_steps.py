@@ -5,6 +5,8 @@ the new one is ready. Compose has stopped it by then.
 """
 
 from collections.abc import Iterator, Mapping
+from itertools import islice
+from typing import Final
 
 from controlplane.state.finishing import is_meant_to_end, may_still_finish
 from controlplane.state.last_tasks import has_succeeded, runs_once
@@ -14,9 +16,19 @@ from orb.colocation import joined_by
 from orb.ids import AppKey, ServiceKey
 from orb.spec import Condition
 
+WARNINGS_MAX: Final = 10
+"""Beyond this, one line says that there are more."""
+
 
 def warnings_of_early_steps(state: State, app: AppKey, release: int) -> Iterator[str]:
     """A warning for each such pair, in the *state* at the start of the *release*."""
+    warnings = _warnings(state, app, release)
+    yield from islice(warnings, WARNINGS_MAX)
+    if any(warnings):
+        yield "warning: more setup steps or dependencies have the same problem"
+
+
+def _warnings(state: State, app: AppKey, release: int) -> Iterator[str]:
     found = (state.services[ServiceKey(*app, name)] for name in state.services_of_app.get(app, ()))
     active = {one.spec.name: one for one in found if one.spec.replicas or one.spec.is_global}
     renewed = {name: one for name, one in sorted(active.items()) if one.revision == release}

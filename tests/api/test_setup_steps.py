@@ -40,6 +40,9 @@ FOLLOWER = replace(SEED, depends_on=(replace(STARTED, restart=True),))
 WORKER = replace(SEED, name="worker")
 WEB = a_service_spec("web", replicas=1, depends_on=(HEALTHY,))
 AFTER_WEB = replace(SEED, depends_on=(STARTED, Dependency(service="web")))
+SEEDS = [replace(SEED, name=f"seed{letter}") for letter in "abcdefghijkl"]
+TEN = [WARNING.replace("seed", one.name) for one in SEEDS[:10]]
+MORE = "warning: more setup steps or dependencies have the same problem"
 STOPS_FIRST = UpdateConfig(order=UpdateOrder.STOP_FIRST)
 
 
@@ -68,6 +71,8 @@ async def warnings(server: Server, services: list[ServiceSpec]) -> list[str]:
     [
         ([API, SEED], v2(API, SEED), [WARNING]),
         ([API], v2(API, SEED), [WARNING]),
+        ([API], v2(API, *SEEDS[:10]), TEN),
+        ([API], v2(API, *SEEDS), [*TEN, MORE]),
         ([API, FOLLOWER], [*v2(API), FOLLOWER], [WARNING]),
         ([API, WEB, AFTER_WEB], [WEB, *v2(API, AFTER_WEB)], [WARNING]),
         ([API, AFTER_WEB, WEB], v2(API, AFTER_WEB, replace(WEB, update=STOPS_FIRST)), []),
