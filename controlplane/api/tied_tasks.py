@@ -6,6 +6,7 @@ from controlplane.api.look import Look
 from controlplane.reconcilers.drain import is_bound
 from controlplane.reconcilers.replica_tasks import is_over, place_of
 from controlplane.state import colocation, homes
+from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.tables import Node, State, Task
 from orb.colocation import VOLUMES_FROM, joined_by
 from orb.ids import ReplicaKey
@@ -14,8 +15,10 @@ from orb.spec import REPLICAS_MAX
 
 def is_tied(look: Look, task: Task) -> bool:
     """Whether the drain does not move the task because of data, and scaling does not stop it.
-    `is_bound` knows only the newest revision: an older task also stays with its own volumes."""
-    stays = is_bound(look.survey, task) or homes.ties_to_node(look.state, task)
+    `is_bound` knows only the newest revision: an older task also stays with its own volumes.
+    The data of others does not tie a service that a release removes: the drain waits for that."""
+    is_beside = is_bound(look.survey, task) and not is_outgoing(look.state, task.replica.owner)
+    stays = is_beside or homes.ties_to_node(look.state, task)
     return stays and not _is_scaled_away(look.state, task)
 
 

@@ -76,3 +76,13 @@ def test_the_sidecar_of_a_service_that_is_scaled_to_0_is_not_tied() -> None:
     first = shown(toy)
     toy.run(30)
     assert (first, shown(toy)) == ((2, 0, []), (0, 0, []))
+
+
+@pytest.mark.parametrize("services", [(with_data(DB), SIDE), (DB, with_data(SIDE))])
+def test_the_drain_waits_for_a_release_that_removes_both(services: tuple[ServiceSpec, ...]) -> None:
+    toy = draining(*services)
+    toy.run(60, step_ms=4_000)
+    toy.apply_app(a_service_spec("other", replicas=1))
+    first = shown(toy)[:2]
+    toy.run(120, step_ms=4_000)
+    assert (first, shown(toy)) == ((2, 1), (0, 0, []))
