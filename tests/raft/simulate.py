@@ -110,7 +110,7 @@ def main() -> None:
     parser.add_argument("--seconds", type=float, help="virtual time under faults; else by the seed")
     parser.add_argument("--keep", type=Path, help="a file to go on from")
     chosen = parser.parse_args()
-    logging.getLogger().addHandler(logging.NullHandler())  # expected errors would hide the result
+    logging.basicConfig(handlers=[logging.NullHandler()])  # expected errors would hide the result
     gc.disable()  # what circles there are go with the run; a run is small
     tally = Tally(chosen.keep, chosen.seed)
     begun, at = time.monotonic(), tally.next
