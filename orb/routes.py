@@ -104,7 +104,8 @@ class Listen:
     """The only address of a node that answers at *published*; empty: those that its agent
     configures."""
     application: str = ""
-    """The protocol of clients: `http`, `http2` or `tcp` (any other protocol); empty: not known."""
+    """The protocol of clients: `http`, `http2` or `tcp` (any other protocol); empty: not known.
+    `http2+ws` is `http2` for tasks that receive WebSockets by HTTP/1.1."""
     detours: tuple[Detour, ...] = ()
     """The revisions that get the traffic of *published* at another port than *target*."""
 

@@ -156,7 +156,7 @@ def _kind(ports: Ports, port: int, machine: Machine, backend: str) -> Kind:
     return Kind.HTTP if was_http or port in ports.ruled or port in HTTP_PORTS else Kind.SNIFFED
 
 
-_KINDS: Final = {"tcp": Kind.TCP, "http": Kind.HTTP, "http2": Kind.CALLS}
+_KINDS: Final = {"tcp": Kind.TCP, "http": Kind.HTTP, "http2": Kind.CALLS, "http2+ws": Kind.CALLS}
 
 
 def _backend(name: str, route: Route, ports: Ports, machine: Machine) -> Backend:
@@ -164,6 +164,8 @@ def _backend(name: str, route: Route, ports: Ports, machine: Machine) -> Backend
     (port, detours), is_tcp = _port_of(name), name.endswith(TCP_END)
     is_sticky = not is_tcp and any(one.sticky for one in route.rules if one.target == port)
     asked = {target.revision for target, _, _ in ports.bound(port, detours) if target.weight}
+    application = "" if is_tcp else ports.application(port)
+    http1_websockets = application == "http2+ws"
     servers = {}
     for target, own, where in ports.bound(port, detours):
         if is_sticky and asked and target.revision not in asked:
@@ -176,6 +178,7 @@ def _backend(name: str, route: Route, ports: Ports, machine: Machine) -> Backend
             weight=target.weight,
             proxy_protocol=own in target.proxy_protocol,
             http2=is_http2,
+            http1_websockets=is_http2 and http1_websockets,
             has_fresh=not (is_tcp or is_http2),
             # Databases log connections that say nothing. `agent.mesh` ends those to a machine that
             # is lost.
@@ -188,7 +191,8 @@ def _backend(name: str, route: Route, ports: Ports, machine: Machine) -> Backend
         servers,
         on_demand=route.on_demand and machine.can_hold,
         is_sticky=is_sticky,
-        has_calls=not is_tcp and ports.application(port) == "http2",
+        has_calls=_KINDS.get(application) is Kind.CALLS,
+        http1_websockets=http1_websockets,
     )
 
 

@@ -65,6 +65,8 @@ class Server:
     """The client's address is sent first, by the PROXY protocol."""
     http2: bool = False
     """Requests are sent by HTTP/2."""
+    http1_websockets: bool = False
+    """WebSockets are sent by HTTP/1.1 all the same."""
     has_fresh: bool = False
     """Requests that must not be repeated use a new connection."""
     is_checked: bool = True
@@ -84,6 +86,8 @@ class Backend:
     """Some clients keep the server that answered them first."""
     has_calls: bool = False
     """The port is for HTTP/2, as for gRPC. This is known even while there is no server."""
+    http1_websockets: bool = False
+    """Its servers with HTTP/2 get WebSockets by HTTP/1.1."""
 
     @property
     def has_shares(self) -> bool:

@@ -287,8 +287,14 @@ def _listen(port: Port, published: int | None) -> Listen:
         protocol=port.protocol.name.lower(),
         published=published,
         host_ip="" if published is None else port.host_ip,
-        application="http2" if port.http2 else port.application,
+        application=_application(port),
     )
+
+
+def _application(port: Port) -> str:
+    if port.application == "ws":
+        return "http2+ws" if port.http2 else "http"
+    return "http2" if port.http2 else port.application
 
 
 def _rules(

@@ -19,7 +19,9 @@ PORT_MAX: Final = 65_535
 PROTOCOLS: Final = {"tcp": Protocol.TCP, "udp": Protocol.UDP}
 PROXY: Final = "proxy"
 """The value of `app_protocol` for tasks that receive the client's address by the PROXY protocol."""
-HTTP2: Final = frozenset({"grpc", "h2c", "http2", "kubernetes.io/h2c"})
+WITH_WEBSOCKETS: Final = frozenset({"grpc+ws", "h2c+ws"})
+"""The same for tasks that receive WebSockets by HTTP/1.1, and other requests by HTTP/2."""
+HTTP2: Final = WITH_WEBSOCKETS | {"grpc", "h2c", "http2", "kubernetes.io/h2c"}
 """The value of `app_protocol` for tasks that receive requests by HTTP/2."""
 HTTP1: Final = frozenset({"http", "http1", "ws", "kubernetes.io/ws"})
 """The same for HTTP/1.1. Any other value means a protocol that is not HTTP, or is encrypted."""
@@ -235,6 +237,8 @@ def is_all_of_ipv6(text: str) -> bool:
 
 
 def _application(word: str) -> str:
+    if word in WITH_WEBSOCKETS:
+        return "ws"
     if word in {"", PROXY} | HTTP2:
         return ""
     return "http" if word in HTTP1 else "tcp"

@@ -149,7 +149,9 @@ def _port(port: Port) -> Mapping[str, Value]:
 def _application(port: Port) -> str | None:
     if port.proxy_protocol:
         return "proxy"
-    return "grpc" if port.http2 else port.application or None
+    if port.http2:
+        return "grpc+ws" if port.application == "ws" else "grpc"
+    return port.application or None
 
 
 def _healthcheck(check: Healthcheck) -> Mapping[str, Value]:

@@ -111,8 +111,8 @@ def _ports(ports: tuple[Port, ...], at: Steps) -> Iterator[Finding]:
             yield Finding(steps, f"{port.host_ip[:80]!r} is not an IP address")
         if len(port.name) > NAME_LENGTH_MAX or not is_text(port.name):
             yield Finding(steps, f"{port.name[:80]!r} is not a port name")
-        if port.application not in {"", "http", "tcp"}:
-            yield Finding(steps, f"{port.application[:80]!r} is neither `http` nor `tcp`")
+        if port.application not in {"", "http", "ws", "tcp"}:
+            yield Finding(steps, f"{port.application[:80]!r} is not `http`, `ws` or `tcp`")
 
 
 def _healthcheck(check: Healthcheck, steps: Steps) -> Iterator[Finding]:

@@ -99,6 +99,7 @@ def orders(worker: Worker, layout: Layout, *, spares_gone: bool = False) -> Iter
 def told(server: Server, layout: Layout) -> str:
     """The connection options of a server."""
     words = " proto h2" if server.http2 else ""
+    words += " ws h1" if server.http1_websockets else ""
     words += f" {layout.pool} var(txn.fresh)" if layout.pool and server.has_fresh else ""
     return words + (" send-proxy-v2 check-send-proxy" if server.proxy_protocol else "")
 

@@ -306,7 +306,7 @@ _WITHOUT_OFFERS: Final = (
 )
 """For a target with HTTP/2, HAProxy turns every request with `Connection: upgrade` into a tunnel.
 But ordinary requests have it too: Java's clients offer h2c or TLS, and nginx is often told to add
-it always. WebSockets stay tunnels: `ws h1` would break them at targets without HTTP/1.1."""
+it always. WebSockets stay tunnels unless the port asks for HTTP/1.1, which a target may lack."""
 _WITHOUT_CONNECTION: Final = f"    http-request del-header Connection if {_IS_OFFER} HTTP_1.1"
 """HAProxy 3 answers 502 if such a request has a body and still any `Connection`. So this rule
 follows all that set the header."""
@@ -356,6 +356,12 @@ def _backend(
     else:
         # While targets have different shares, `leastconn` would give each the same.
         yield f"    balance {'roundrobin' if backend.has_shares else 'leastconn'}"
+    yield from _servers(backend, layout, setting)
+
+
+def _servers(backend: Backend, layout: Layout, setting: Setting) -> Iterator[str]:
+    if backend.http1_websockets:  # only a reload changes the options of servers: see `shape_of`
+        yield "    # WebSockets use HTTP/1.1."
     yield f"    default-server inter {layout.check_every_ms} {CHECK}"
     if setting.can_hold:
         yield hold.nobody(backend)

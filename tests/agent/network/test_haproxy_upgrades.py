@@ -1,13 +1,14 @@
-"""Requests with `Connection: upgrade` through a real HAProxy to targets that speak only HTTP/2."""
+"""Requests with `Connection: upgrade` through a real HAProxy to targets that speak HTTP/2."""
 
 import asyncio
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from agent.network.layout import Machine, layout_of
+from agent.network.parts import pool_word
 from orb.routes import Listen
 from tests.agent.network.builders import a_route, a_table, a_target
 from tests.agent.network.proxy_bench import HERE, Bench, needs_haproxy, start_server, with_bench
@@ -19,7 +20,13 @@ PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 ALLOWS_TUNNELS = bytes.fromhex("000006 04 00 00000000 0008 00000001")
 """The SETTINGS frame of RFC 8441."""
 HEADERS, END_STREAM, END_HEADERS = 1, 1, 4
-STATUS_200 = b"\x88"
+STATUS_200, STATUS_204 = b"\x88", b"\x89"
+NO_SETTINGS = bytes.fromhex("000000 04 00 00000000")
+FORBIDDEN = b"HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\n\r\n"
+ACCEPTED = (
+    b"HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: websocket\r\n"
+    b"Sec-WebSocket-Accept: ICX+Yqv66kxgM0FcWaLWlFLwTAI=\r\n\r\n"
+)
 WEBSOCKET = "Upgrade: websocket\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA=="
 
 
@@ -34,6 +41,33 @@ async def accept_all(reader: asyncio.StreamReader, writer: asyncio.StreamWriter)
             if head[3] == HEADERS:
                 flags = END_HEADERS | head[4] & END_STREAM
                 writer.write(bytes((0, 0, 1, HEADERS, flags)) + head[5:] + STATUS_200)
+
+
+async def speak_both(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    """Answers 204 over HTTP/2, where it has no tunnels. Over HTTP/1.1 it accepts a WebSocket with a
+    cookie, and answers 403 otherwise."""
+    with suppress(asyncio.IncompleteReadError, ConnectionError):
+        while not PREFACE.startswith(request := await reader.readuntil(b"\r\n\r\n")):
+            writer.write(ACCEPTED if b"cookie:" in request else FORBIDDEN)
+        await reader.readexactly(len(PREFACE) - len(request))
+        writer.write(NO_SETTINGS)
+        while head := await reader.readexactly(9):
+            await reader.readexactly(int.from_bytes(head[:3]))
+            if head[3] == HEADERS and not head[4] & END_STREAM:
+                return
+            if head[3] == HEADERS:
+                writer.write(bytes((0, 0, 1)) + head[3:] + STATUS_204)
+
+
+async def statuses_of(port: int, *requests: str) -> list[int]:
+    """The answers on one connection to requests with these headers."""
+    reader, writer = await asyncio.open_connection(HERE, port)
+    found = []
+    with closing(writer):
+        for headers in requests:
+            writer.write(f"GET / HTTP/1.1\r\nHost: x\r\n{headers}\r\n\r\n".encode())
+            found.append(int((await reader.readuntil(b"\r\n\r\n")).split()[1]))
+    return found
 
 
 async def status_of(port: int, headers: str, body: str = "") -> int:
@@ -69,5 +103,31 @@ def test_only_requests_for_a_tunnel_get_one(tmp_path: Path) -> None:
         server.close()
         assert found == wanted
         assert posted == dict.fromkeys(ordinary, 200)  # HAProxy 3 is stricter with a body
+
+    with_bench(tmp_path, story)
+
+
+def test_only_websockets_use_http1_if_the_port_asks_for_it(tmp_path: Path) -> None:
+    """Other requests do not reuse the connection of one that was refused."""
+    refused, other = f"Connection: Upgrade\r\n{WEBSOCKET}", "Accept: */*"
+    accepted = f"{refused}\r\nCookie: a=b"
+
+    async def story(bench: Bench) -> None:
+        port = free_port()
+        machine = Machine(addresses=(HERE,), pool=pool_word(await bench.proxy.find()))
+
+        async def put(application: str, *tasks: int) -> None:
+            targets = [replace(a_target(task, port, address=HERE), http2=(80,)) for task in tasks]
+            listen = Listen(target=80, published=bench.port, application=application)
+            table = a_table(a_route("web", *targets, listens=[listen]))
+            await bench.proxy.put(layout_of(table, machine))
+
+        with closing(await start_server(speak_both, HERE, port)):
+            await put("http2", 1, 2)
+            assert await statuses_of(bench.port, accepted) == [502]
+            for tasks in ((1, 2), (3, 4), (5,)):  # the same servers, then some without a reload
+                await put("http2+ws", *tasks)
+                found = await statuses_of(bench.port, *[refused, other, other] * 3, accepted)
+                assert found == [*[403, 204, 204] * 3, 101]
 
     with_bench(tmp_path, story)
