@@ -8,7 +8,7 @@ from cli.apply_arguments import without_missing_dependencies
 from cli.attached_files import with_known_names
 from cli.formatting import duration
 from cli.kept_services import finished_services, running_services, with_kept, with_linked_names
-from cli.merging import clashes, merged, touched, with_held_reservations
+from cli.merging import clashes, merged, touched, with_held_defaults
 from cli.older_servers import changed_parts, is_outdated, newer_parts, paused_by
 from cli.queries import AppliedRelease, Query, StillGoing, Unreachable
 from cli.screen import note
@@ -94,7 +94,7 @@ def with_other_services(
 ) -> AppSpec:
     """The spec with services of the current app that no enabled profile selects. *keep* also adds
     those that are missing in the manifest, and *only* all that the user did not name. Unchanged
-    services keep their reservations. Raises InvalidInput; not for a second writer if the user has
+    services keep former defaults. Raises InvalidInput; not for a second writer if the user has
     said that they *share* data."""
     if seen.spec is not None:
         spec = with_known_names(spec, seen.spec, loaded.given.attached)
@@ -106,7 +106,9 @@ def with_other_services(
             refuse_second_writers(spec, seen.spec, loaded, ended, keep=keep)
     if only:
         spec = without_missing_dependencies(spec)
-    return spec if seen.spec is None else with_held_reservations(spec, seen.spec, loaded.reserving)
+    if seen.spec is None:
+        return spec
+    return with_held_defaults(spec, seen.spec, loaded.reserving, loaded.stated_modes)
 
 
 def _with_others(seen: Seen, spec: AppSpec, loaded: "Loaded", *, keep: bool) -> AppSpec:

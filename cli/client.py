@@ -8,7 +8,7 @@ from typing import Final, cast
 
 from cli.channels import Channels, M
 from cli.contexts import Context
-from cli.merging import with_held_reservations
+from cli.merging import with_held_defaults
 from cli.queries import (
     KINDS,
     NAMED,
@@ -206,7 +206,7 @@ class Client:
         are those of its configs and secrets; contents from earlier releases may be left out."""
         with suppress(NotFound, InvalidInput):  # servers of the first release keep no reservations
             if held := (await self.describe(environment, spec.name, "app")).spec:
-                spec = with_held_reservations(spec, held, ())
+                spec = with_held_defaults(spec, held, ())
         request = apply_request(environment, spec, reason, expected, contents, project)
         return await self.apply_as(request)
 

@@ -7,7 +7,7 @@ from typing import Any, Final, NamedTuple
 from orb.combined_specs import aligned, by_name, files_of, missing, volumes_of
 from orb.container import NetworkSpec
 from orb.contents import FileKind
-from orb.equivalent_specs import means_the_same, with_old_reservation
+from orb.equivalent_specs import means_the_same, with_old_modes, with_old_reservation
 from orb.second_writers import is_likely_renamed, may_be_renamed, second_writers
 from orb.spec import AppSpec, ServiceSpec
 
@@ -82,17 +82,27 @@ def touched(old: AppSpec, new: AppSpec, reserving: Collection[str] = ()) -> froz
     return frozenset(found)
 
 
-def with_held_reservations(new: AppSpec, old: AppSpec, reserving: Collection[str]) -> AppSpec:
-    """*new*, in which services whose tasks stay keep the former default of their CPU reservation.
-    Servers of the first release would replace all these tasks for the new default."""
+def with_held_defaults(
+    new: AppSpec,
+    old: AppSpec,
+    reserving: Collection[str],
+    stated_modes: Collection[str] | None = None,
+) -> AppSpec:
+    """*new*, in which services whose tasks stay keep the former defaults of their CPU reservation
+    and of the permissions of their files. The new defaults would replace all these tasks.
+
+    *stated_modes* has the paths of files with explicit permissions; None: any file may have them.
+    """
     known = by_name(_as_declared(old).services)
     stored = {one.name for one in new.secrets if one.external}
 
     def held(service: ServiceSpec) -> ServiceSpec:
         before = known.get(service.name)
-        if before is None or service.name in reserving:
+        if before is None:
             return service
-        kept = with_old_reservation(service, before)
+        kept = service if service.name in reserving else with_old_reservation(service, before)
+        if stated_modes is not None:
+            kept = with_old_modes(kept, before, stated_modes)
         task = _without_stored(kept, stored).task
         if before.task.healthcheck_times is None:  # these servers do not store them
             task = replace(task, healthcheck_times=None)

@@ -14,6 +14,9 @@ GRANT_MODE: Final = 0o444
 """The default permissions of a file."""
 EXECUTABLE: Final = 0o111
 """The permissions that a file keeps from the machine that applies it."""
+OWNER_WRITES: Final = 0o200
+"""The permission that a content from a file has too. Its mount is read-only, but `cp` passes the
+permissions on, and programs such as Redis Sentinel must change their copy."""
 FOLDER_OPTIONS: Final = "ro,mode=755"
 """Options of the tmpfs for a folder whose files are sent with the app: it hides the files that the
 image has there, as the bind would."""

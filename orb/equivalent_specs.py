@@ -1,10 +1,11 @@
 """Detects specs that differ only in notation or in explicit defaults, which is no change of a
 service."""
 
+from collections.abc import Collection
 from dataclasses import replace
 from typing import Final
 
-from orb.contents import EXECUTABLE, FOLDER_OPTIONS, GRANT_MODE
+from orb.contents import EXECUTABLE, FOLDER_OPTIONS, GRANT_MODE, OWNER_WRITES, Grant
 from orb.spec import DEFAULT_RESERVATION, IDLE_RESERVATION, ContainerSpec, ServiceSpec, TaskSpec
 
 KEYS_KNOWN: Final = 1
@@ -26,9 +27,31 @@ def with_old_reservation(new: ServiceSpec, old: ServiceSpec | None) -> ServiceSp
 held_as = with_old_reservation  # the former name
 
 
+def with_old_modes(new: ServiceSpec, old: ServiceSpec, stated: Collection[str]) -> ServiceSpec:
+    """*new* with the former default permissions of the files of *old*, which let nobody write.
+    *stated* has the paths of files whose permissions are explicit."""
+    modes, container = _usual_modes(old.task.container), new.task.container
+
+    def kept(file: Grant) -> Grant:
+        former = file.mode & ~OWNER_WRITES
+        is_kept = modes.get(file.target) == former and file.target not in stated
+        return replace(file, mode=former) if is_kept else file
+
+    container = replace(container, files=tuple(map(kept, container.files)))
+    return replace(new, task=replace(new.task, container=container))
+
+
+def _usual_modes(container: ContainerSpec) -> dict[str, int]:
+    """The permissions of files that may be a default, by path."""
+    usual = (
+        one for one in container.files if one.mode & ~(EXECUTABLE | OWNER_WRITES) == GRANT_MODE
+    )
+    return {one.target: one.mode for one in usual}
+
+
 def with_newer_defaults(new: TaskSpec, old: TaskSpec) -> TaskSpec:
     """*new*, as the first release reads a manifest, with the defaults of this release that *old*
-    has: the CPU reservation, executable files, and folders that hide the files of the image."""
+    has: the CPU reservation, permissions of files, and folders that hide the files of the image."""
     unsaid, held = DEFAULT_RESERVATION.milli_cpus, old.reservations.milli_cpus
     is_unsaid = new.reservations.milli_cpus == min(unsaid, new.limits.milli_cpus or unsaid)
     if is_unsaid and held == IDLE_RESERVATION.milli_cpus:
@@ -37,11 +60,14 @@ def with_newer_defaults(new: TaskSpec, old: TaskSpec) -> TaskSpec:
 
 
 def _with_files_as_in(new: ContainerSpec, old: ContainerSpec) -> ContainerSpec:
-    modes = {one.target: one.mode for one in old.files if one.mode & ~EXECUTABLE == GRANT_MODE}
-    files = tuple(
-        replace(one, mode=modes.get(one.target, one.mode)) if one.mode == GRANT_MODE else one
-        for one in new.files
-    )
+    modes = _usual_modes(old)
+
+    def kept(file: Grant) -> Grant:
+        held = modes.get(file.target, file.mode)
+        is_unsaid = file.mode in {GRANT_MODE, held & ~OWNER_WRITES}
+        return replace(file, mode=held) if is_unsaid else file
+
+    files = tuple(map(kept, new.files))
     folders = {
         path: options
         for path, options in old.tmpfs.items()

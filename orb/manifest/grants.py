@@ -12,6 +12,7 @@ from orb.contents import (
     EXECUTABLE,
     GRANT_MODE,
     ID_MAX,
+    OWNER_WRITES,
     FileKind,
     Grant,
     digest_of,
@@ -234,7 +235,11 @@ def rights_of(status: os.stat_result, person: int) -> tuple[int, int, int]:
     """
     if status.st_uid != person and not status.st_mode & OTHERS:
         return status.st_uid, status.st_gid, stat.S_IMODE(status.st_mode)
-    return 0, 0, GRANT_MODE | (status.st_mode & EXECUTABLE)
+    return 0, 0, _mode_of_file(status)
+
+
+def _mode_of_file(status: os.stat_result) -> int:
+    return GRANT_MODE | OWNER_WRITES | (status.st_mode & EXECUTABLE)
 
 
 def _grant(kind: FileKind, item: Node, context: Context) -> Grant | None:
@@ -256,11 +261,14 @@ def _grant(kind: FileKind, item: Node, context: Context) -> Grant | None:
     if digest is None:
         return None
     mode = values.optional(found, "mode", values.permissions)
+    target = target_of(kind, values.optional(found, "target", values.text) or name)
+    if mode is not None:
+        context.stated_modes[target] = None
     return Grant(
         kind=kind,
         name=name,
         digest=digest,
-        target=target_of(kind, values.optional(found, "target", values.text) or name),
+        target=target,
         uid=_number(found, "uid", context),
         gid=_number(found, "gid", context),
         mode=_usual_mode(context.given.sources.get((kind, name))) if mode is None else mode,
@@ -268,12 +276,12 @@ def _grant(kind: FileKind, item: Node, context: Context) -> Grant | None:
 
 
 def _usual_mode(source: Source | None) -> int:
-    """All users may read it. An executable script stays executable, as in Compose, which mounts the
-    file itself."""
+    """All users may read it. A file looks writable for its owner, and a script stays executable,
+    as in Compose, which mounts the file itself."""
     if source is None or not source.path:
         return GRANT_MODE
     try:
-        return GRANT_MODE | (Path(source.path).stat().st_mode & EXECUTABLE)
+        return _mode_of_file(Path(source.path).stat())
     except OSError:  # already reported
         return GRANT_MODE
 

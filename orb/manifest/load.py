@@ -111,6 +111,8 @@ class Loaded:
     """For each unselected service, its linked services with their additional names."""
     why_partial: str = ""
     """Why the app may have services of other files; empty if nothing says so."""
+    stated_modes: tuple[str, ...] = ()
+    """The paths in containers of configs and secrets with a `mode`."""
 
     @property
     def remarks(self) -> tuple[Diagnostic, ...]:
@@ -182,6 +184,7 @@ def load(
         _listed_profiles(variables),
         unselected_links=context.unselected_links,
         why_partial=partial,
+        stated_modes=tuple(context.stated_modes),
     )
 
 

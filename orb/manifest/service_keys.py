@@ -155,7 +155,11 @@ HEALTHCHECK: Final[Table] = table(
 
 GRANT: Final[Table] = table(
     honoured("gid", "the group of the file; default 0"),
-    honoured("mode", "the permissions; default 0444. Unlike in Compose, also for a `file`"),
+    honoured(
+        "mode",
+        "the permissions; unlike in Compose, also of a `file`. Default: 0444, "
+        "and for a `file` 0644 or, if it is executable, 0755",
+    ),
     honoured("source", "the name of the config or secret"),
     honoured(
         "target", "the path in the container; default: `/NAME`, for secrets `/run/secrets/NAME`"

@@ -139,6 +139,9 @@ def with_file(mode: int, tmpfs: dict[str, str], image: str = "app:v1") -> Servic
         (limited(10), limited(100)),
         (limited(10, limit=50), limited(50, limit=50)),
         (with_file(0o555, {}), with_file(0o444, {})),
+        (with_file(0o644, {}), with_file(0o444, {})),
+        (with_file(0o755, {}), with_file(0o444, {})),
+        (with_file(0o755, {}), with_file(0o555, {})),
         (with_file(0o444, {"/init": FOLDER_OPTIONS, "/run": ""}), with_file(0o444, {"/run": ""})),
     ],
 )
@@ -157,6 +160,8 @@ def test_the_defaults_of_an_older_client_are_no_change(
         (limited(100), limited(10)),
         (with_file(0o400, {}), with_file(0o444, {})),
         (with_file(0o444, {}), with_file(0o555, {})),
+        (with_file(0o644, {}), with_file(0o555, {})),
+        (with_file(0o600, {}), with_file(0o400, {})),
         (with_file(0o444, {"/in": FOLDER_OPTIONS}), with_file(0o444, {})),
         (with_file(0o555, {"/init": FOLDER_OPTIONS}), with_file(0o444, {}, "app:v2")),
     ],

@@ -112,10 +112,11 @@ async def _check_files(bench: Bench) -> None:
     web = first["web/1"]
     seen = "cat /etc/site.conf /run/secrets/pass /etc/token; stat -c '%a %u:%g' "
     seen += "/etc/site.conf /run/secrets/pass /etc/token /greeting.sh; /greeting.sh"
-    shown = f"one\n{PASS.decode()}{TOKEN.decode()}440 33:34\n400 0:0\n444 0:0\n555 0:0\n"
+    shown = f"one\n{PASS.decode()}{TOKEN.decode()}440 33:34\n400 0:0\n644 0:0\n755 0:0\n"
     shown += "hello from a carried file\n"
     assert bench.run(web, seen) == shown
-    assert "Read-only" in bench.run(web, "(echo x >/etc/site.conf) 2>&1 || true")
+    for path in ("/etc/site.conf", "/etc/token", "/greeting.sh"):
+        assert "Read-only" in bench.run(web, f"(echo x >{path}) 2>&1 || true")
     sources = bench.sources(web)
     for target, path in sources.items():
         in_memory = target in {"/run/secrets/pass", "/etc/token"}

@@ -75,7 +75,7 @@ def test_a_small_folder_to_read_goes_along_file_by_file(tmp_path: Path) -> None:
         "/docker-entrypoint-initdb.d/1.sql",
         "/docker-entrypoint-initdb.d/sub/run.sh",
     ]
-    assert [grant.mode for grant in found.app.services[0].task.container.files] == [0o444, 0o555]
+    assert [grant.mode for grant in found.app.services[0].task.container.files] == [0o644, 0o755]
     what = "the container gets the present content, read-only. A change makes a release"
     line = f"compose.yaml:1:40: note: ./init is sent with the app as 2 configs: {what}"
     assert said(found, tmp_path) == [line]
@@ -208,9 +208,9 @@ def test_a_key_that_only_its_user_may_read_stays_so() -> None:
         return rights_of(os.stat_result((0o100000 | mode, 1, 1, 1, uid, gid, 0, 0, 0, 0)), person=0)
 
     assert rights(0o400, 999, 998) == (999, 998, 0o400)  # of MongoDB
-    assert rights(0o600, 0, 0) == (0, 0, 0o444)
-    assert rights(0o640, 999, 998) == (0, 0, 0o444)
-    assert rights(0o755, 1000, 1000) == (0, 0, 0o555)
+    assert rights(0o600, 0, 0) == (0, 0, 0o644)
+    assert rights(0o640, 999, 998) == (0, 0, 0o644)
+    assert rights(0o755, 1000, 1000) == (0, 0, 0o755)
 
 
 def test_a_folder_that_goes_along_hides_the_files_of_the_image(tmp_path: Path) -> None:

@@ -56,7 +56,7 @@ def test_a_script_that_can_be_run_here_can_be_run_in_the_container(tmp_path: Pat
     (tmp_path / "run.sh").touch(mode=0o755)
     top = "configs: {run: {file: run.sh}}"
     found = a_shop(tmp_path, top, "configs: [run, {source: run, target: /x, mode: 0400}]")
-    assert [grant.mode for grant in grants(found)] == [0o555, 0o400]
+    assert [grant.mode for grant in grants(found)] == [0o755, 0o400]
 
 
 def test_the_long_form_says_where_whose_and_with_which_permissions(tmp_path: Path) -> None:
@@ -79,7 +79,7 @@ def test_the_long_form_says_where_whose_and_with_which_permissions(tmp_path: Pat
             mode=0o440,
         ),
         Grant(kind=SECRET, name="pass", digest=digest, target="/run/secrets/db", mode=0o400),
-        Grant(kind=SECRET, name="pass", digest=digest, target="/run/secrets/pass"),
+        Grant(kind=SECRET, name="pass", digest=digest, target="/run/secrets/pass", mode=0o644),
     )
     assert again(tmp_path, found).app == found.app
 
@@ -204,13 +204,13 @@ def test_a_small_file_that_is_bound_goes_along_as_a_config_and_that_is_said(
     found = a_shop(tmp_path, "", f"volumes: {binds}")
     assert found.app.services[0].task.container.mounts == ()
     assert grants(found) == (
-        Grant(kind=CONFIG, name="nginx.conf", digest=ONE, target="/etc/nginx.conf"),
+        Grant(kind=CONFIG, name="nginx.conf", digest=ONE, target="/etc/nginx.conf", mode=0o644),
         Grant(
             kind=CONFIG,
             name="run.sh",
             digest=digest_of(b"#!/bin/sh\n"),
             target="/run.sh",
-            mode=0o555,
+            mode=0o755,
         ),
     )
     assert found.warnings == ()

@@ -1,0 +1,72 @@
+"""The default permissions of a file let a program change its copy, and replace no running task."""
+
+from pathlib import Path
+
+import pytest
+
+from cli.apply_release import Seen, with_other_services
+from orb.spec import AppSpec
+from tests.cli.test_keeping import loaded
+
+MANIFEST = """
+name: shop
+services:
+  web:
+    image: {image}
+    configs: [{{source: site{mode}}}, inline]
+    secrets: [{{source: key{mode}}}]
+    deploy: {{resources: {{reservations: {reserved}}}}}
+configs: {{site: {{file: ./site}}, inline: {{content: a}}}}
+secrets: {{key: {{file: ./key}}}}
+"""
+
+
+def manifest(mode: str = "", image: str = "web:1", reserved: str = "{}") -> str:
+    return MANIFEST.format(mode=mode and f", mode: '{mode}'", image=image, reserved=reserved)
+
+
+def modes(app: AppSpec) -> list[int]:
+    return [one.mode for one in app.services[0].task.container.files]
+
+
+def sent(folder: Path, before: str, after: str) -> AppSpec:
+    new = loaded(folder, after)
+    return with_other_services(Seen(1, loaded(folder, before).app), new.app, new, keep=False)
+
+
+@pytest.fixture
+def folder(tmp_path: Path) -> Path:
+    for name in ("site", "key"):
+        (tmp_path / name).write_text(name)
+    return tmp_path
+
+
+@pytest.mark.parametrize("own", [0o400, 0o444, 0o600, 0o666])
+def test_the_owner_may_write_to_a_content_from_a_file(folder: Path, own: int) -> None:
+    """Redis Sentinel refused the copy that `cp` had made of its configuration."""
+    (folder / "site").chmod(own)
+    assert modes(loaded(folder, manifest()).app) == [0o644, 0o444, 0o644]
+
+
+@pytest.mark.parametrize("reserved", ["{}", "{cpus: 1}"])
+def test_an_unchanged_service_keeps_the_former_default(folder: Path, reserved: str) -> None:
+    before = manifest("0444", reserved=reserved)
+    assert sent(folder, before, manifest(reserved=reserved)) == loaded(folder, before).app
+
+
+def test_an_unchanged_service_keeps_the_former_reservation_too(folder: Path) -> None:
+    before = manifest("0444", reserved="{cpus: 0.1}")
+    assert sent(folder, before, manifest()) == loaded(folder, before).app
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        (manifest("0444"), manifest(image="web:2")),
+        (manifest("0444"), manifest("0644")),
+        (manifest("0400"), manifest()),
+        (manifest("0555"), manifest()),
+    ],
+)
+def test_a_changed_service_gets_the_new_permissions(folder: Path, before: str, after: str) -> None:
+    assert modes(sent(folder, before, after)) == [0o644, 0o444, 0o644]
