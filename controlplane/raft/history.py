@@ -61,7 +61,12 @@ class History(Core):
     def _note_files(self, index: int, *, lacks_one: bool) -> None:
         if lacks_one:
             self.file_lost_at = index
-        if lacks_one and not self._lacks_file:
+            self.report_lost_file()
+        self._lacks_file = lacks_one
+
+    def report_lost_file(self) -> None:
+        """Log it once, until a check finds all files again."""
+        if not self._lacks_file:
             log.error(
                 "a data file was deleted, replaced or emptied: its data will be stored again",
                 remedy=(
@@ -69,7 +74,7 @@ class History(Core):
                     "before `orb-server backup` succeeds"
                 ),
             )
-        self._lacks_file = lacks_one
+        self._lacks_file = True
 
     def lacks_committed(self, peer: str, message: Append) -> bool:
         """Whether the leader lacks an entry that this server has committed: one of the two has

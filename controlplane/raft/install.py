@@ -1,7 +1,7 @@
 """Snapshots: created off the event loop, sent in pieces, and installed completely or not at all."""
 
 import math
-from typing import Final
+from typing import Final, NamedTuple
 
 from controlplane.raft.core import Phase, Progress, RaftState
 from controlplane.raft.history import History
@@ -24,6 +24,19 @@ SNAPSHOT_BYTES_MAX: Final = 16 * 1024 * 1024 * 1024
 """The largest snapshot that is accepted from a leader; a larger one is ignored."""
 
 
+class _Incoming(NamedTuple):
+    """A transfer from the leader."""
+
+    leader: str
+    term: int
+    up_to: int
+    """The index of the snapshot."""
+    size: int
+    """It may change if the leader has to write the snapshot again."""
+    offset: int = 0
+    """The next byte that is expected."""
+
+
 class Install(Membership, History):
     """The part of a server that creates, sends and installs snapshots."""
 
@@ -35,8 +48,7 @@ class Install(Membership, History):
         self.snapshot_trouble = ""
         """Why no snapshot can be written; empty if there is no problem."""
         self._bytes_applied = 0
-        self._incoming: tuple[str, int, int, int] | None = None
-        """The transfer in progress: (leader, term, snapshot index, next expected byte)."""
+        self._incoming: _Incoming | None = None
         self._receiving = False
         self._receive_after = 0.0
 
@@ -51,7 +63,7 @@ class Install(Membership, History):
         servers have received meanwhile, because they may contain deleted secrets."""
         if self.storage.snapshots.keep:
             self._keep_sent()
-        if self._incoming and self._incoming[2] <= self.commit_index and not self._receiving:
+        if self._incoming and self._incoming.up_to <= self.commit_index and not self._receiving:
             self._incoming = None  # entries have arrived instead, so no further piece is accepted
             self.around.bulk.submit(self.storage.snapshots.drop_received, self._dropped)
         base = self.snapshot.index if self.snapshot else 1
@@ -60,18 +72,18 @@ class Install(Membership, History):
             or self._bytes_applied >= self.settings.snapshot_every_bytes
         )
         # A snapshot that is being received replaces ours, unless the transfer stalled.
-        newer = self._incoming is not None and self._incoming[2] > self.last_applied
+        newer = self._incoming is not None and self._incoming.up_to > self.last_applied
         if enough and now >= self._make_after and not newer:
             self.make_snapshot()
 
-    def make_snapshot(self) -> None:
+    def make_snapshot(self, *, again: bool = False) -> None:
         """Copy the state now; encode and write it in another thread. Does nothing while another
-        snapshot is written."""
+        snapshot is written. With *again*, also if the newest one has this state."""
         if self._making:
             return
         index = self.last_applied
         term = self.journal.term_at(index)
-        if term is None or (self.snapshot and index <= self.snapshot.index):
+        if term is None or (self.snapshot and index <= self.snapshot.index and not again):
             return
         self._making = True
         applied, self._bytes_applied = self._bytes_applied, 0
@@ -113,8 +125,11 @@ class Install(Membership, History):
 
     def _use_snapshot(self, info: SnapshotInfo) -> None:
         """Shorten the log now that the snapshot is durable and verified."""
-        if self.snapshot is None or info.index > self.snapshot.index:
+        if self.snapshot is None or info.index >= self.snapshot.index:
             self.snapshot = info
+        for one in self.progress.values():
+            if one.snapshot is not None and one.snapshot.name == info.name:
+                one.snapshot = None  # its file was written again, and may have another size
         self.forget_configs_before(info.index)
         floor = min(self._keep_from(info.index), self.journal.durable_index, self.last_applied)
         if floor > self.journal.first_index:
@@ -208,11 +223,28 @@ class Install(Membership, History):
             if isinstance(result, Exception) or not result:  # the file may have been emptied
                 if progress.snapshot is info:
                     progress.snapshot = None  # resend_pieces starts with the newest one
+                if result == b"" or isinstance(result, FileNotFoundError):
+                    self._write_again(info)
             elif self.term == term and self.state == RaftState.LEADER:
                 piece = SnapshotChunk(term, info.index, info.term, offset, info.size, result)
                 self.send(peer, piece)
 
         self.around.bulk.submit(lambda: self.storage.snapshots.piece(info, offset, size), done)
+
+    def _write_again(self, lost: SnapshotInfo) -> None:
+        """Replace a snapshot that another program has deleted or emptied. The usual repair waits
+        for a change, which may not commit without the follower that needs this file.
+
+        If log files are lost too, the folder may have a backup now, which this would delete.
+        """
+
+        def done(lacks_log: bool | Exception) -> None:  # noqa: FBT001 - a result, not a switch
+            is_due = lost is self.snapshot and self.around.clock() >= self._make_after
+            if lacks_log is False and is_due and not self._making:
+                self.report_lost_file()
+                self.make_snapshot(again=True)
+
+        self.around.bulk.submit(self.storage.has_lost_log_file, done)
 
     def on_snapshot_reply(self, peer: str, message: SnapshotReply) -> None:
         """Send the next piece, or wait longer for a message that is still arriving."""
@@ -255,10 +287,10 @@ class Install(Membership, History):
             return
         if self.lacks_room and self.around.clock() < self._receive_after:
             return
-        key = (peer, message.term, message.index)
-        if self._incoming is None or self._incoming[:3] != key:
-            self._incoming = (*key, 0)
-        wanted = self._incoming[3]
+        begun = _Incoming(peer, message.term, message.index, message.total)
+        if self._incoming is None or self._incoming._replace(offset=0) != begun:
+            self._incoming = begun
+        wanted = self._incoming.offset
         if message.offset != wanted:
             self.send(peer, SnapshotReply(self.term, message.index, wanted))
             return
@@ -278,7 +310,9 @@ class Install(Membership, History):
             self._note_room(result, message.total)
             match result:
                 case None:
-                    self._incoming = (peer, message.term, message.index, end)
+                    self._incoming = _Incoming(
+                        peer, message.term, message.index, message.total, end
+                    )
                     self.send(peer, SnapshotReply(self.term, message.index, end))
                 case SnapshotInfo():
                     self._incoming = None

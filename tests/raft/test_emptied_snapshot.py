@@ -1,9 +1,12 @@
-"""Another program empties the snapshot that a leader sends."""
+"""Another program empties or deletes the snapshot that a leader sends."""
+
+import pytest
+from msgspec import msgpack
 
 from tests.raft.test_founding import write
 from tests.raft.test_stop_without_files import data_files, kept_files, put_in_place
 from tests.raft.test_trouble import leader_of, others
-from tests.raft.world import World
+from tests.raft.world import Host, World
 
 
 def test_the_follower_gets_the_next_one() -> None:
@@ -47,4 +50,57 @@ def test_a_backup_in_its_place_stays_whole_and_a_restart_serves_the_follower() -
     world.run(15.0)
 
     assert kept_files(leader.disk) == backup
+    assert away.machine.rows == leader.machine.rows
+
+
+def with_follower_behind(world: World) -> tuple[Host, Host]:
+    """The leader and a stopped follower that needs its snapshot. The third server is stopped."""
+    world.run(5.0)
+    leader = leader_of(world)
+    away, other = others(world, leader)
+    away.crash()
+    write(world, 100)
+    world.run(40.0)
+    other.crash()
+    return leader, away
+
+
+def snapshot_file(host: Host) -> str:
+    (name,) = (name for name in host.disk.names() if name.startswith("snapshot-"))
+    return name
+
+
+@pytest.mark.parametrize("is_current", [False, True], ids=["older", "current"])
+@pytest.mark.parametrize("content", [b"", None], ids=["emptied", "deleted"])
+def test_it_is_written_again_if_nothing_commits_without_the_follower(content, is_current) -> None:
+    world = World(1, 3)
+    leader, away = with_follower_behind(world)
+    if is_current:
+        leader.server.make_snapshot()
+    world.run(1.0)
+    assert (leader.server.snapshot.index == leader.server.last_applied) == is_current
+    leader.disk.replace(snapshot_file(leader), content)
+
+    away.start()
+    world.run(15.0)
+
+    assert away.machine.rows == leader.machine.rows
+
+
+def test_the_transfer_begins_again_if_the_new_file_is_shorter_than_the_part_that_was_sent() -> None:
+    world = World(1, 3)
+    leader, away = with_follower_behind(world)
+    chunks, padding = list(leader.machine.snapshot()), [msgpack.encode([])] * 50_000
+    sizes = iter([chunks + padding, chunks])
+    leader.machine.snapshot = lambda: next(sizes, chunks)
+    leader.server.make_snapshot()
+    world.run(1.0)
+    name = snapshot_file(leader)
+    half = leader.disk.size(name) // 2
+    leader.disk.truncate(name, half)
+
+    away.start()
+    world.run(15.0)
+
+    assert (snapshot_file(leader), leader.disk.size(name) < half) == (name, True)
     assert away.machine.rows == leader.machine.rows
