@@ -5,7 +5,7 @@ from dataclasses import replace
 from typing import Final
 
 from controlplane.state.drafts import changed
-from controlplane.state.tables import RULES, SpecKey, State
+from controlplane.state.tables import RULES, Release, SpecKey, State
 from orb.contents import FileKind, SecretSpec
 from orb.spec import AppSpec, ServiceSpec, TaskSpec
 from orb.traffic import TLS_AUTO, TLS_OFF
@@ -72,12 +72,21 @@ def _without_unused(state: State, environment: str, spec: AppSpec) -> AppSpec:
 
 def as_stored(state: State, environment: str, spec: AppSpec) -> AppSpec:
     """The app with the current external secrets; those that are no longer stored stay."""
-    digests = {
+    digests = _stored_digests(state, environment, spec)
+    return _with_contents(spec, digests) if digests else spec
+
+
+def service_as_stored(state: State, release: Release, service: ServiceSpec) -> ServiceSpec:
+    """Like `as_stored`, for one service of a release."""
+    return _with_digests(service, _stored_digests(state, release.app.environment, release.spec))
+
+
+def _stored_digests(state: State, environment: str, spec: AppSpec) -> dict[str, str]:
+    return {
         secret.name: stored.digest
         for secret in spec.secrets
         if secret.external and (stored := state.secrets.get((environment, secret.stored_name)))
     }
-    return _with_contents(spec, digests) if digests else spec
 
 
 def with_content(spec: AppSpec, stored: str, digest: str) -> AppSpec:

@@ -1,8 +1,10 @@
 """Gives a service its spec from a release, and decides whether it gets a new revision."""
 
 from dataclasses import dataclass, replace
+from typing import Final
 
 from controlplane.state import (
+    externals,
     finishing,
     indexes,
     left_folders,
@@ -31,8 +33,12 @@ from controlplane.state.tables import (
     State,
 )
 from orb.ids import ServiceKey
-from orb.spec import ServiceSpec
+from orb.lifecycle import ReleaseStatus
+from orb.spec import ServiceSpec, TaskSpec
 from orb.traffic import TLS_AUTO, TLS_OFF
+
+RESTORES_AT_ONCE_RULES: Final = 3
+"""Since these rules, a good version also returns without steps if its stored secrets are newer."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -101,12 +107,34 @@ def put(state: State, stamp: Stamp, made: Release, spec: ServiceSpec, origin: Or
             may_finish=finishes,
         )
         comes_back = running is not None or bool(origin.restores)
-        if not has_run or (comes_back and has_been_good(state, key, spec)):
+        is_known = comes_back and has_been_good(state, key, spec)
+        if not has_run or is_known or (origin.restores and _restores_good(state, key, spec)):
             # there is nothing to compare it with, or it was good before
             service = changed(service, rollout=replace(service.rollout, step=step_count(service)))
         indexes.put_service(state, service_addresses.settle(state, service, made.spec))
         replicas.forgive(state, key)
     _change_nodes(state, key, old, spec)
+
+
+def _restores_good(state: State, key: ServiceKey, spec: ServiceSpec) -> bool:
+    """Whether it is the service of a good release as an undo or rollback restores it: with the
+    current stored secrets, and maybe with other names for its files. Steps would keep the bad
+    version serving."""
+    if state.rules < RESTORES_AT_ONCE_RULES:
+        return False
+    wanted = _without_file_names(spec.task)
+    return any(
+        _without_file_names(externals.service_as_stored(state, release, one).task).runs_as(wanted)
+        for release in state.releases.get(key.owner, {}).values()
+        if release.status is ReleaseStatus.DONE
+        for one in release.spec.services
+        if one.name == key.service
+    )
+
+
+def _without_file_names(task: TaskSpec) -> TaskSpec:
+    files = tuple(replace(one, name="") for one in task.container.files)
+    return replace(task, container=replace(task.container, files=files))
 
 
 def _change_nodes(state: State, key: ServiceKey, old: Service | None, spec: ServiceSpec) -> None:
