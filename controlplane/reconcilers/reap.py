@@ -10,6 +10,7 @@ from controlplane.reconcilers.replica_tasks import (
     Place,
     has_completed,
     has_used_up_attempts,
+    is_over,
     needs_no_more,
     repeats_work,
 )
@@ -151,8 +152,11 @@ def _records_completed_work(survey: Survey, place: Place) -> bool:
     """Whether the replica has completed and is not started again. A service that publishes ports
     can do that too, if it is only restarted after failures. During a rollout, the older revision
     counts too, and the one that the newest has not replaced yet: they may return to the node.
-    Any revision counts until an untried one has been compared with it."""
+    Any revision counts until an untried one has been compared with it. A job that has failed for
+    good counts too: only a person may repeat it."""
     spec = place.service.spec
+    if spec.is_job and is_over(place, survey.now):
+        return True
     is_meant = place.last is not None and is_meant_to_end(spec, place.last)
     if is_meant and has_completed(place, survey.now):
         return True

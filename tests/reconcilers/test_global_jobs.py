@@ -100,3 +100,14 @@ def test_a_new_stored_secret_does_not_wait_for_a_job_without_a_node() -> None:
     set_secret(toy, b"new")
     toy.run(60, 2_000)
     assert (served(toy), toy.release()) == ([3], (3, ReleaseStatus.DONE, ""))
+
+
+def test_a_failed_job_does_not_run_again_after_a_drain() -> None:
+    toy = Toy()
+    toy.apply_app(job(1))
+    end(toy, "job", 1)
+    toy.run(60)
+    for availability in (Availability.DRAINING, Availability.ACTIVE):
+        toy.set_availability("n1", availability)
+        toy.run(120, 2_000)
+    assert toy.living() == []
