@@ -34,7 +34,7 @@ from controlplane.reconcilers.taken_room import taken_room
 from controlplane.reconcilers.unmet_placement import why_no_node
 from controlplane.state.commands import UndoRelease
 from controlplane.state.former_revisions import last_done, left_by_rollback, status_for
-from controlplane.state.last_tasks import has_completed_work
+from controlplane.state.last_tasks import is_success
 from controlplane.state.restored import target
 from controlplane.state.shares import is_in_steps, step_count, steps_of
 from controlplane.state.tables import Release, Service, State
@@ -301,7 +301,7 @@ def _obstacle(look: Look, service: Service, release: Release) -> StateReason:
         for task in reversed(look.state.tasks_in(replica.key)):
             if task.revision != service.revision or task.ready:
                 break
-            if task.desired is Desired.STOP or has_completed_work(service.spec, task):
+            if task.desired is Desired.STOP or is_success(service.spec, task):
                 break  # what was before does not matter any more
             is_new = not task.ended and look.now - task.created_at < START_MS
             said = NO_REASON if is_new else state_reason(look, task)

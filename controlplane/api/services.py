@@ -25,7 +25,7 @@ from controlplane.routing.derive import names_of
 from controlplane.state.former_folders import without_name
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.homes import is_spare_without_node
-from controlplane.state.last_tasks import has_completed_work
+from controlplane.state.last_tasks import has_completed_work, is_success
 from controlplane.state.service_addresses import address_of
 from controlplane.state.tables import Service, Task
 from orb.cluster import ServiceView
@@ -271,8 +271,8 @@ def _add(look: Look, service: Service, tasks: list[Task], count: Count) -> None:
         key=lambda task: (task.revision == service.revision, task.revision, task.id),
         default=None,
     )
-    if newest is not None and has_completed_work(service.spec, newest):
-        count.completed += 1
+    if newest is not None and is_success(service.spec, newest):
+        count.completed += has_completed_work(service.spec, newest)  # not if it is periodic
         count.ready += not is_ready
         count.updated += not is_updated and newest.revision == service.revision
     elif not is_ready and not count.why:

@@ -7,6 +7,7 @@ from controlplane.reconcilers.replica_tasks import (
     Place,
     has_completed,
     has_failed,
+    is_between_runs,
     is_over,
     place_of,
 )
@@ -75,6 +76,8 @@ def has_quit(survey: Survey, place: Place) -> bool:
 
 def has_done_its_work(survey: Survey, place: Place) -> bool:
     """Whether the newest revision has completed here, and its exit code 0 was no failure."""
+    if is_between_runs(place):
+        return True
     if place.last is None or not has_completed(place, survey.now):
         return False
     return not (has_failed(place, place.last) or has_quit(survey, place))

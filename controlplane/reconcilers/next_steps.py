@@ -6,6 +6,7 @@ from controlplane.reconcilers.dependencies import starts_no_tasks, waits_for
 from controlplane.reconcilers.last_attempts import saves_last_attempt
 from controlplane.reconcilers.replica_tasks import (
     Place,
+    is_between_runs,
     is_over,
     next_try_at,
     place_of,
@@ -65,4 +66,5 @@ def _of_a_place(survey: Survey, service: Service, place: Place) -> Next:
     if saves_last_attempt(survey, place):
         return Next("its last attempt waits for the services it depends on", lacks_attempts=True)
     wait = next_try_at(place) - survey.now
-    return Next(f"next try in {-(-wait // 1000)} s", is_timed=True) if wait > 0 else NOTHING
+    what = "run" if is_between_runs(place) else "try"
+    return Next(f"next {what} in {-(-wait // 1000)} s", is_timed=True) if wait > 0 else NOTHING

@@ -28,7 +28,7 @@ from controlplane.reconcilers.late_rollbacks import late_rollback
 from controlplane.reconcilers.moving_databases import serves_alone
 from controlplane.reconcilers.moving_sidecars import stays_behind
 from controlplane.reconcilers.other_nodes import with_other_nodes
-from controlplane.reconcilers.replica_tasks import Place, has_completed, is_over
+from controlplane.reconcilers.replica_tasks import Place, has_completed, is_between_runs, is_over
 from controlplane.reconcilers.replicas import serves_for_ended
 from controlplane.reconcilers.rollbacks import rollback_for
 from controlplane.reconcilers.silent_nodes import informed_at
@@ -277,6 +277,8 @@ def is_settled(survey: Survey, place: Place) -> bool:
         is_left = all(stays_behind(survey, task) for task in place.wanted)
         return is_left or serves_for_ended(survey, place)
     if not place.wanted:
+        if is_between_runs(place):
+            return True
         is_at_fault = has_quit(survey, place) and survey.status_for(service) != ReleaseStatus.DONE
         is_done = is_over(place, survey.now) and not is_at_fault
         return not survey.may_start(service, place.replica) or (

@@ -15,9 +15,11 @@ from controlplane.state.last_tasks import (
     attempts,
     by_end,
     ended_by_itself,
-    has_completed_work,
+    has_succeeded,
     is_final,
     is_good_end,
+    is_periodic,
+    is_success,
     not_run_on,
     only_asked,
     runs_once,
@@ -187,6 +189,14 @@ def has_completed(place: Place, now: Millis) -> bool:
     return is_good_end(service.spec, last) and is_over(place, now)
 
 
+def is_between_runs(place: Place) -> bool:
+    """Whether it is a periodic task whose last run had the newest revision, and has succeeded."""
+    last, service = place.last, place.service
+    if last is None or last.revision != service.revision or place.count(service.revision):
+        return False
+    return has_succeeded(last) and is_periodic(service.spec)
+
+
 def came_since(service: Service, task: Task, now: Millis) -> bool:
     """Whether the task was created after the service got its newest revision. If that time is in
     the future, it comes from a leader with another clock; then assume so, to avoid repeating
@@ -228,7 +238,7 @@ def starts_within_ms(service: Service) -> int:
 
 def has_failed(place: Place, task: Task) -> bool:
     """Whether the task ended by itself without completing its work."""
-    return ended_by_itself(task) and not has_completed_work(place.service.spec, task)
+    return ended_by_itself(task) and not is_success(place.service.spec, task)
 
 
 def creation(

@@ -31,6 +31,7 @@ from controlplane.reconcilers.replica_tasks import (
     Place,
     came_since,
     failures_of,
+    is_between_runs,
     is_over,
     next_try_at,
     replacements,
@@ -329,7 +330,7 @@ def _is_updating(survey: Survey, place: Place) -> bool:
     if survey.lacks_node(place) and not place.service.stops_first:
         return False
     if not place.wanted:
-        if any(_blocks_no_others(part) for part in survey.parts(place)):
+        if is_between_runs(place) or any(map(_blocks_no_others, survey.parts(place))):
             return False
         return not is_over(place, survey.now) or gets_another_try(survey, place)
     new = [task for task in place.wanted if task.revision == place.service.revision]

@@ -17,7 +17,7 @@ from controlplane.reconcilers.steps import size
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.updated import watch_ms
 from controlplane.state.diffs import by_name
-from controlplane.state.last_tasks import has_completed_work
+from controlplane.state.last_tasks import is_success
 from controlplane.state.own_commands import EndTrial
 from controlplane.state.tables import FAILURES_PER_REPLICA_MAX, Release, Service, Task
 from controlplane.state.untried import is_harmless
@@ -55,7 +55,7 @@ def _has_served(survey: Survey, service: Service) -> bool:
     tasks = (task for one in state.replicas_in(service.key) for task in state.tasks_in(one.key))
     has_quit = any(ends_unlike_before(state, one) for one in survey.kept.get(service.key, ()))
     return any(
-        (has_completed_work(service.spec, task) and not has_quit)
+        (is_success(service.spec, task) and not has_quit)
         or (
             task.wanted
             and survey.is_proven(task)
@@ -96,7 +96,7 @@ def _up_since(survey: Survey, key: ServiceKey) -> Millis:
         if task.wanted:
             since = None if task.node in survey.silent else task.ready_since
             times.append(since or survey.now)
-        elif has_completed_work(state.services[key].spec, task):
+        elif is_success(state.services[key].spec, task):
             times.append(task.since)
     return min(times, default=Millis(0))
 

@@ -6,6 +6,7 @@ that the scheduler refuses, because of a sidecar that will never run again.
 
 from collections.abc import Container, Iterable, Sequence
 from operator import attrgetter
+from typing import Final
 
 from controlplane.state.bound_paths import NODES_MAX
 from controlplane.state.finishing import is_meant_to_end
@@ -15,6 +16,9 @@ from controlplane.state.tables import ATTEMPTS_COUNTED_MAX, Replica, Service, St
 from orb.ids import Millis, NodeName, ReplicaKey, TaskId
 from orb.lifecycle import Desired, TaskState
 from orb.spec import RestartCondition, ServiceSpec
+
+PERIOD_MS_MIN: Final = 5 * 60_000
+"""A restart delay of this length is a schedule. Workers have shorter ones, and must not end."""
 
 
 def gets_no_next_task(state: State, service: Service, key: ReplicaKey) -> bool:
@@ -137,6 +141,19 @@ def last_placed(state: State, key: ReplicaKey) -> Task | None:
 def has_completed_work(spec: ServiceSpec, task: Task) -> bool:
     """Whether the task has succeeded, and its service is not meant to keep running."""
     return has_succeeded(task) and is_meant_to_end(spec, task)
+
+
+def is_success(spec: ServiceSpec, task: Task) -> bool:
+    """Whether the task has completed its work, or one run of a periodic task."""
+    return has_succeeded(task) and (is_meant_to_end(spec, task) or is_periodic(spec))
+
+
+def is_periodic(spec: ServiceSpec) -> bool:
+    """Whether it uses its restart delay as a schedule, as is usual with Swarm."""
+    policy, task = spec.restart, spec.task
+    if policy.delay_ms < PERIOD_MS_MIN or policy.condition is not RestartCondition.ANY:
+        return False
+    return not (spec.is_job or task.ports or spec.ingress or spec.autoscale)
 
 
 def is_good_end(spec: ServiceSpec, task: Task) -> bool:

@@ -1,0 +1,111 @@
+"""A long restart delay is a schedule, as is usual with Swarm: a run that succeeds is no failure."""
+
+from dataclasses import dataclass, field, replace
+
+import pytest
+
+from controlplane.api.look import Look
+from controlplane.api.services import service_view
+from controlplane.reconcilers.health import Health, health_of
+from controlplane.reconcilers.next_steps import next_step
+from controlplane.state.tables import Task
+from orb.ids import Millis, ReplicaKey
+from orb.lifecycle import Availability, ReleaseStatus, TaskState
+from orb.spec import Mode, Port, RestartPolicy, ServiceSpec
+from orb.work import Report
+from tests.api.looks import a_look
+from tests.factories import a_service_key, a_service_spec
+from tests.reconcilers.settling import Toy, failed
+
+HOUR_S = 3_600
+DONE = (2, ReleaseStatus.DONE, "")
+
+
+@dataclass
+class Runs(Toy):
+    """Each task ends after *lasts_s*: with exit code 0, unless its image is `bad`."""
+
+    lasts_s: int = 0
+    ended: list[str] = field(default_factory=list)
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        self.behaviour = self._behave
+
+    def _behave(self, task: Task) -> Report | None:
+        if self.now - task.created_at < self.lasts_s * 1_000:
+            return None
+        image = self.state.spec_of(task).container.image
+        self.ended.append(image)
+        done = Report(task=task.id, state=TaskState.STOPPED, exit_code=0)
+        return failed(task) if image == "bad" else done
+
+    def look(self) -> Look:
+        return replace(a_look(self.state), now=self.now, heard=self.heard)
+
+    def shown(self) -> tuple[Health, int, int, str]:
+        """The health, the ready and the completed replicas, and the message of the service."""
+        look, service = self.look(), self.state.services[a_service_key()]
+        view = service_view(look, service)
+        return health_of(look.survey, service)[0], view.ready, view.completed, view.message
+
+
+def periodic(image: str, delay_s: int = HOUR_S, **changes: object) -> ServiceSpec:
+    spec = a_service_spec(image=image, restart=RestartPolicy(delay_ms=Millis(delay_s * 1_000)))
+    return replace(spec, **changes)
+
+
+def released(*specs: ServiceSpec, lasts_s: int = 0) -> Runs:
+    toy = Runs(lasts_s=lasts_s)
+    for spec in specs:
+        toy.apply_app(spec)
+        toy.run(60, 1_000)
+        toy.run(840, 10_000)
+    return toy
+
+
+@pytest.mark.parametrize("lasts_s", [0, 4, 100])
+@pytest.mark.parametrize("mode", [Mode.REPLICATED, Mode.GLOBAL])
+def test_each_release_runs_it_once_and_is_done(lasts_s: int, mode: Mode) -> None:
+    toy = released(periodic("v1", mode=mode), periodic("v2", mode=mode), lasts_s=lasts_s)
+    assert (toy.release(), toy.ended) == (DONE, ["v1"] * 3 + ["v2"] * 3)
+    assert toy.shown() == (Health.HEALTHY, 3, 0, "")
+
+
+def test_it_runs_again_after_its_delay_and_its_release_stays_done() -> None:
+    toy = released(periodic("v1", 300), lasts_s=4)
+    words = next_step(toy.look().survey, ReplicaKey(*a_service_key(), 1)).words
+    assert (toy.release()[:2], toy.ended) == ((1, ReleaseStatus.DONE), ["v1"] * 9)
+    assert words == "next run in 30 s"
+
+
+def test_a_release_during_a_long_run_replaces_all_replicas() -> None:
+    toy = released(periodic("v1"), lasts_s=HOUR_S)
+    toy.lasts_s, toy.behaviour = 0, lambda task: toy._behave(task) if task.revision > 1 else None
+    toy.apply_app(periodic("v2"))
+    toy.run(60)
+    assert (toy.release(), toy.living(), toy.ended) == (DONE, [], ["v2"] * 3)
+
+
+def test_a_version_whose_run_fails_is_rolled_back() -> None:
+    toy = released(periodic("v1"), periodic("bad"))
+    assert (toy.release()[:2], toy.ended[-3:]) == ((3, ReleaseStatus.DONE), ["v1"] * 3)
+
+
+def test_a_drain_moves_all_runs_although_the_first_one_has_ended() -> None:
+    toy = released(periodic("v1", replicas=12), lasts_s=HOUR_S)
+    toy.lasts_s, old = 4, set(toy.state.tasks)
+    toy.behaviour = lambda task: None if task.id in old else toy._behave(task)
+    toy.set_availability("n1", Availability.DRAINING)
+    toy.run(300, 2_000)
+    assert [one for one in toy.living() if "@n1" in one] == []
+
+
+def test_a_worker_with_a_short_delay_must_keep_running() -> None:
+    assert released(periodic("v1", 60)).release()[1] is ReleaseStatus.FAILED
+
+
+def test_a_server_must_keep_running() -> None:
+    spec = periodic("v1")
+    server = replace(spec, task=replace(spec.task, ports=(Port(target=80),)))
+    assert released(server).release()[1] is ReleaseStatus.FAILED
