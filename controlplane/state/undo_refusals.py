@@ -4,11 +4,13 @@ from typing import Final
 
 from controlplane.state.commands import UndoRelease
 from controlplane.state.restored import has_failed, is_unchanged
-from controlplane.state.tables import Release, State
+from controlplane.state.tables import RELEASES_PER_APP_MAX, Release, State
 from orb.lifecycle import ReleaseStatus
 
 NAMES_SECRETS_RULES: Final = 3
 """Since these rules, a refused undo says how to bring back the old content of secrets."""
+NAMES_KEPT_RULES: Final = 3
+"""Since these rules, a refused undo of services says which releases are kept."""
 
 
 def why_no_target(state: State, now: Release, command: UndoRelease) -> str:
@@ -17,7 +19,8 @@ def why_no_target(state: State, now: Release, command: UndoRelease) -> str:
     if command.services and (to is None or to in state.releases[now.app]):
         names = ", ".join(command.services)
         if to is None:
-            return f"{names} of {now.app.app}: there is no earlier version that had not failed"
+            why = f"{names} of {now.app.app}: there is no earlier version that had not failed"
+            return f"{why}{_among_kept(state, now)}"
         return f"release {to} of {now.app.app} does not have all of {names}"
     if to is None and now.automatic:
         why = f"release {now.number - 1} was rolled back already"
@@ -32,6 +35,13 @@ def why_no_target(state: State, now: Release, command: UndoRelease) -> str:
         return f"{now.app.app} has no earlier release to go back to that had not failed"
     kept = _spans(sorted(state.releases[now.app]))
     return f"{now.app.app} has no release {to} any more, or never had; kept are {kept}"
+
+
+def _among_kept(state: State, now: Release) -> str:
+    """The releases that were searched, if older ones may have been dropped; else empty."""
+    kept = sorted(state.releases[now.app])
+    is_cut = len(kept) >= RELEASES_PER_APP_MAX and state.rules >= NAMES_KEPT_RULES
+    return f" in the releases that are kept: {_spans(kept)}" if is_cut else ""
 
 
 def _other_secrets(state: State, now: Release) -> str:

@@ -185,3 +185,13 @@ def test_a_service_without_an_earlier_version_is_not_undone() -> None:
     assert do(state, ApplyApp(environment="default", spec=shop("v2"))) == Applied(
         number=2, changed=False
     )
+
+
+def test_a_refused_undo_names_the_kept_releases_if_older_ones_were_dropped() -> None:
+    state = declared(shop("v1"), shop("v2"), last=S.DONE)
+    for number in range(60):
+        do(state, ScaleService(service=WEB, replicas=7 + number))
+    assert do(state, UndoRelease(app=SHOP, services=("api",))) == Refused(
+        "api of shop: there is no earlier version that had not failed in the releases that are "
+        "kept: 2, 14 to 62"
+    )
