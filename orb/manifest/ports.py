@@ -1,7 +1,7 @@
 """Reads `ports` and `expose` in the short and the long syntax."""
 
 import ipaddress
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -116,7 +116,23 @@ def read_ports(node: Node, context: Context, service: str) -> tuple[Port, ...]:
                 )
             context.mark(item.place, "services", service, "ports", number)
             found[number : number + 1] = [port]
+    _warn_of_two_protocols(found, context, service)
     return tuple(found)
+
+
+def _warn_of_two_protocols(ports: Sequence[Port], context: Context, service: str) -> None:
+    """The proxy knows one protocol for each port of a container, wherever that is published."""
+    first: dict[int, tuple[str, bool]] = {}
+    for number, port in enumerate(ports):
+        said = (port.application, port.http2)
+        is_named = any(said) and port.protocol is Protocol.TCP
+        if is_named and first.setdefault(port.target, said) != said:
+            context.problems.warn(
+                context.place(("services", service, "ports", number)),
+                f"another entry gives the port {port.target} of the container another "
+                "`app_protocol`: the proxy cannot use both",
+                "Give all entries with this `target` the same value.",
+            )
 
 
 def read_expose(node: Node, context: Context, published: tuple[Port, ...]) -> tuple[Port, ...]:

@@ -186,9 +186,10 @@ DEPENDENCY: Final[Table] = table(
 PORT: Final[Table] = table(
     honoured(
         "app_protocol",
-        "`http`: distributes requests; `grpc` or `h2c`: distributes requests by HTTP/2; `proxy`: "
-        "sends the client's address by the PROXY protocol; any other value, such as `tcp`: "
-        "distributes connections and leaves their content unchanged",
+        "`http`: distributes requests; `grpc` or `h2c`: distributes requests by HTTP/2; `grpc+ws` "
+        "or `h2c+ws`: the same, but WebSockets use HTTP/1.1; `proxy`: sends the client's address "
+        "by the PROXY protocol; any other value, such as `tcp`: distributes connections and leaves "
+        "their content unchanged",
     ),
     honoured(
         "host_ip",

@@ -42,3 +42,24 @@ def test_a_port_chooses_how_websockets_arrive(tmp_path: Path, word: str, wanted:
 def test_a_port_is_for_http_after_an_older_client_has_turned_off_http2() -> None:
     """The server keeps `application`, which that client does not know."""
     assert proxied(Port(target=80, published=8080, application="ws")) == (Kind.HTTP, False, "")
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "warns"),
+    [
+        ("grpc", "grpc+ws", True),
+        ("http", "tcp", True),
+        ("grpc", "h2c", False),
+        ("tcp", "mysql", False),
+        ("''", "grpc", False),
+    ],
+)
+def test_two_protocols_for_one_port_get_a_warning(tmp_path: Path, first, second, warns) -> None:
+    entry = "{{target: 80, published: {}, app_protocol: {}}}"
+    ports = f"[{entry.format(8080, first)}, {entry.format(8081, second)}]"
+    found = loaded(tmp_path, f"services: {{web: {{image: i, ports: {ports}}}}}")
+    message = (
+        "another entry gives the port 80 of the container another `app_protocol`: the proxy cannot "
+        "use both"
+    )
+    assert [one.message for one in found.warnings] == [message] * warns

@@ -257,7 +257,8 @@ def _frontend(frontend: Frontend, layout: Layout, setting: Setting, total: int) 
             yield f"    default_backend {frontend.tcp}"
         case Kind.CALLS:
             yield "    mode http"
-            yield from late_requests.port_rules()
+            http1_websockets = layout.backends[frontend.http].http1_websockets
+            yield from late_requests.port_rules(http1_websockets=http1_websockets)
             yield f"    default_backend {frontend.http}"
         case Kind.SNIFFED | Kind.HTTP:
             on_demand = layout.backends[frontend.http].on_demand

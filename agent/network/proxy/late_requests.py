@@ -27,8 +27,10 @@ def places(layout: Layout) -> Listed:
     return listed("places", ("# place backend", *lines))  # an empty list is not written
 
 
-def port_rules() -> Iterator[str]:
+def port_rules(*, http1_websockets: bool = False) -> Iterator[str]:
     """The rules of a port, before those that choose a backend for HTTP."""
+    if http1_websockets:  # HAProxy 2.6 ignores `ws h1` for HTTP/1.1 after `switch-mode`
+        yield f"    use_backend {PORTS}-h2 if {{ stopping }} {{ req.hdr(Upgrade) -i websocket }}"
     yield from _passed_to(PORTS, "HTTP { stopping }")
 
 

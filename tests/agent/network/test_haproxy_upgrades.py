@@ -12,6 +12,7 @@ from agent.network.parts import pool_word
 from orb.routes import Listen
 from tests.agent.network.builders import a_route, a_table, a_target
 from tests.agent.network.proxy_bench import HERE, Bench, needs_haproxy, start_server, with_bench
+from tests.agent.network.test_haproxy_late import answer, with_another
 from tests.cluster.harness import free_port
 
 pytestmark = [pytest.mark.slow, needs_haproxy]
@@ -129,5 +130,25 @@ def test_only_websockets_use_http1_if_the_port_asks_for_it(tmp_path: Path) -> No
                 await put("http2+ws", *tasks)
                 found = await statuses_of(bench.port, *[refused, other, other] * 3, accepted)
                 assert found == [*[403, 204, 204] * 3, 101]
+
+    with_bench(tmp_path, story)
+
+
+def test_a_websocket_uses_http1_on_a_connection_from_before_a_reload(tmp_path: Path) -> None:
+    request = "GET / HTTP/1.1\r\nHost: x\r\n{}\r\n\r\n"
+    websocket = request.format(f"Connection: Upgrade\r\n{WEBSOCKET}").encode()
+
+    async def story(bench: Bench) -> None:
+        port, machine = free_port(), Machine(addresses=(HERE,))
+        listen = Listen(target=80, published=bench.port, application="http2+ws")
+        target = replace(a_target(1, port, address=HERE), http2=(80,))
+        route = a_route("web", target, listens=[listen])
+        with closing(await start_server(speak_both, HERE, port)):
+            await bench.proxy.put(layout_of(a_table(route), machine))
+            kept = await asyncio.open_connection(HERE, bench.port)
+            with closing(kept[1]):
+                assert await answer(kept, request.format("Accept: */*").encode()) == (204, "")
+                await bench.proxy.put(with_another(route, machine))
+                assert await answer(kept, websocket) == (403, "")  # only HTTP/1.1 answers so
 
     with_bench(tmp_path, story)
