@@ -67,6 +67,8 @@ DIFFERENCES: Final = (
     "  of the copied values apply, while Compose ignores them.",
     "* `!override` on a whole file replaces the earlier files; Compose merges them.",
     "* A `name` cannot override the old notation `external: {name: data}`; that is an error.",
+    "* In `ipam.config`, an override with only an IPv6 subnet keeps the IPv4 subnet of the base,",
+    "  and the other way round. Compose drops it.",
     "* `links` does not imply `restart: true` of `depends_on`.",
     "* In `x-orb`, an override replaces `steps`, the `command` of `lag`, and the whole rule of",
     "  `ingress` with the same host and path. Other rules of `ingress` stay.",

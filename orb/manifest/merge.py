@@ -11,7 +11,7 @@ from dataclasses import replace
 from typing import Final
 
 from orb.contents import FileKind
-from orb.manifest import dual_stack, identities, lost_tags
+from orb.manifest import dual_stack, identities, lost_tags, pools
 from orb.manifest.diagnostics import Place, Problems
 from orb.manifest.nodes import (
     Directive,
@@ -336,7 +336,7 @@ _SERVICE_RULES: Final[Mapping[Where, Rule]] = {
     ("x-orb", "rollout", "steps"): _replaced,
 }  # fmt: skip
 _TOP_RULES: Final[Mapping[Where, Rule]] = {
-    ("networks", "ipam", "config"): _unique(identities.of_pool),
+    ("networks", "ipam", "config"): pools.replacing(_unique(identities.of_pool, pools.joined)),
     ("networks", "labels"): _by_name,
     ("volumes", "labels"): _by_name,
 }
