@@ -1,5 +1,9 @@
-"""Updates the addresses in a context when the servers change."""
+"""Updates the addresses in a context when the servers change.
 
+A change can take minutes. So it applies to the context as it is stored at its end.
+"""
+
+from collections.abc import Callable
 from dataclasses import replace
 
 from cli import contexts
@@ -7,35 +11,53 @@ from cli.contexts import SERVERS_PER_CONTEXT_MAX, Context
 from cli.screen import note
 from orb.cluster import StatusView
 
-
-def remaining(context: Context, view: StatusView, gone: str) -> tuple[str, ...]:
-    """Its addresses without *gone*. If none of them answers, those of the other servers follow."""
-    listed = tuple(one for one in context.servers if one != gone)
-    if set(listed) - {one.address for one in view.servers if not one.healthy}:
-        return listed
-    others = (one.address for one in view.servers if one.healthy and one.address not in {gone, ""})
-    return (*listed, *others)[:SERVERS_PER_CONTEXT_MAX]
+Change = Callable[[tuple[str, ...]], tuple[str, ...]]
+"""Makes the new addresses of a context from its present ones."""
 
 
-def with_new(context: Context, new: str, gone: str = "") -> tuple[str, ...]:
-    """Its addresses without *gone* and with *new*."""
-    listed = tuple(one for one in context.servers if one != gone)
-    return (*listed, new) if new and new not in listed else listed
+def removing(view: StatusView, gone: str) -> Change:
+    """Removes *gone*. If none of the remaining addresses answers, those of other servers follow."""
+
+    def change(servers: tuple[str, ...]) -> tuple[str, ...]:
+        listed = tuple(one for one in servers if one != gone)
+        if set(listed) - {one.address for one in view.servers if not one.healthy}:
+            return listed
+        answering = (one.address for one in view.servers if one.healthy)
+        others = (one for one in answering if one not in {gone, "", *listed})
+        return (*listed, *others)[:SERVERS_PER_CONTEXT_MAX]
+
+    return change
 
 
-def update_context(context: Context, listed: tuple[str, ...]) -> None:
+def adding(new: str, gone: str = "") -> Change:
+    """Removes *gone* and adds *new*."""
+
+    def change(servers: tuple[str, ...]) -> tuple[str, ...]:
+        listed = tuple(one for one in servers if one != gone)
+        return (*listed, new) if new and new not in listed else listed
+
+    return change
+
+
+def update_context(context: Context, change: Change) -> None:
     """Update the addresses in a stored context; all other lists must be updated by hand."""
-    if store_servers(context, listed) and listed != context.servers:
+    listed = store_servers(context, change)
+    if listed and listed != context.servers:
         note(f"the context {context.name} now lists {', '.join(listed)}")
     note("update `servers` in the files of all servers and agents, and in other users' contexts")
 
 
-def store_servers(context: Context, servers: tuple[str, ...]) -> bool:
-    """Set the servers of a context; returns whether it is a stored one that can list them."""
+def store_servers(context: Context, change: Change) -> tuple[str, ...]:
+    """Change the servers of a context, and return them. Returns none if it is not stored, cannot
+    list them, or has got other certificates: it may be that of another cluster then."""
     if context.name == contexts.FROM_VARIABLES:
-        return False
-    stored = {one.name: one.servers for one in contexts.all_contexts()}
-    is_possible = context.name in stored and 0 < len(servers) <= SERVERS_PER_CONTEXT_MAX
-    if is_possible and servers != stored[context.name]:
-        contexts.save(replace(context, servers=servers))
-    return is_possible
+        return ()
+    stored = next((one for one in contexts.all_contexts() if one.name == context.name), None)
+    if stored is None or stored.certificates != context.certificates:
+        return ()
+    servers = change(stored.servers)
+    if not 0 < len(servers) <= SERVERS_PER_CONTEXT_MAX:
+        return ()
+    if servers != stored.servers:
+        contexts.save(replace(stored, servers=servers))
+    return servers

@@ -6,13 +6,14 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import click
 
 from cli.completion import completes
-from cli.context_servers import remaining, store_servers, update_context, with_new
+from cli.context_servers import adding, removing, store_servers, update_context
 from cli.formatting import coloured
 from cli.output import document_option, listing, print_document
 from cli.safe_output import outlast_readers
 from cli.scope import Scope, confirm, finish, timeout_option, with_scope, yes_option
 from cli.screen import Screen
-from cli.server_votes import answering, consequence, is_needed, may_fail
+from cli.server_places import as_recorded
+from cli.server_votes import answering, check_removal, consequence, is_needed, may_fail
 from cli.tables import table
 from orb.cluster import ServerView, StatusView
 from orb.config_kinds import SERVER_NAME, ServerAddress, parse_server
@@ -86,7 +87,7 @@ def add(scope: Scope, *, new: str, timeout: float) -> None:
     async def work(client: "Client") -> None:
         outlast_readers()  # the servers do not finish this change by themselves
         address = await _join_in_time(client, chosen, "", timeout)
-        update_context(client.context, with_new(client.context, address))
+        update_context(client.context, adding(address))
 
     scope.run(work)
 
@@ -101,11 +102,12 @@ def remove(scope: Scope, *, name: str, yes: bool) -> None:
     gone = _find(view, name)
     if gone is None:
         raise NotFound(f"there is no server {name!r}", remedy="`orbctl server list` shows them")
+    check_removal(view, gone)
     confirm(consequence(view, gone), yes=yes)
 
     async def work(client: "Client") -> None:
         await client.remove_server(name)
-        update_context(client.context, remaining(client.context, view, gone.address))
+        update_context(client.context, removing(view, gone.address))
 
     scope.run(work)
     click.echo(f"server {name} is removed; its data folder can be deleted")
@@ -154,8 +156,7 @@ def replace(scope: Scope, *, old: str, new: str, yes: bool, timeout: float) -> N
         may_be_old = begun and old == chosen.name and old not in answering(view)
         joining = chosen._replace(may_be_old=may_be_old, may_remove=yes)
         address = await _join_in_time(client, joining, leaves, timeout)
-        listed = with_new(client.context, address, gone.address if gone else "")
-        update_context(client.context, listed)
+        update_context(client.context, adding(address, gone.address if gone else ""))
 
     scope.run(work)
 
@@ -166,7 +167,7 @@ async def _remove_old(client: "Client", view: StatusView, name: str, reused: str
     is_changed = await client.remove_server(name)
     if (gone := _find(view, name)) and gone.address != reused:
         with suppress(OSError):  # a read-only context must not stop the change halfway
-            store_servers(client.context, remaining(client.context, view, gone.address))
+            store_servers(client.context, removing(view, gone.address))
     return is_changed
 
 
@@ -185,14 +186,15 @@ async def _status_and_membership(client: "Client", old: str, new: New) -> tuple[
     """The status, and whether *new* is already a member because of an earlier attempt."""
     view = await client.status()
     there = _find(view, new.name)
-    if there is None or there.address != str(new.place.client):
+    place = as_recorded(new.place, there)
+    if there is None or there.address != str(place.client):
         return view, False
     if old != new.name:
         return view, True
     if not there.healthy and (there.role != "learner" or there.has_lost_folder):
         return view, False  # it is the old server, which is down or has lost its folder
     try:
-        await client.add_server(new.name, str(new.place.client), str(new.place.peer))
+        await client.add_server(new.name, str(place.client), str(place.peer))
     except Conflict:  # the other servers use another address for it
         return view, False
     return view, True
@@ -237,7 +239,7 @@ async def _join(client: "Client", new: New, leaves: str) -> str:
     while True:
         try:
             if not is_added:
-                await client.add_server(new.name, str(new.place.client), str(new.place.peer))
+                await _add(client, new)
                 is_added = True
             view = await client.status()
             new = new._replace(may_be_old=new.may_be_old and new.name not in answering(view))
@@ -261,6 +263,17 @@ async def _join(client: "Client", new: New, leaves: str) -> str:
             screen.keep()
             return address
         await asyncio.sleep(LOOK_AGAIN_S)
+
+
+async def _add(client: "Client", new: New) -> None:
+    """Add *new*, unless an earlier attempt has done that. Raises Conflict."""
+    try:
+        await client.add_server(new.name, str(new.place.client), str(new.place.peer))
+    except Conflict:
+        place = as_recorded(new.place, _find(await client.status(), new.name))
+        if place == new.place:
+            raise
+        await client.add_server(new.name, str(place.client), str(place.peer))
 
 
 def _is_former_learner(view: StatusView, new: New) -> bool:

@@ -2,6 +2,7 @@
 
 from cli.formatting import count
 from orb.cluster import ServerView, StatusView
+from orb.errors import Conflict
 
 
 def answering(view: StatusView) -> set[str]:
@@ -20,6 +21,15 @@ def may_fail(view: StatusView, more: int, gone: str = "") -> str:
     failed = [one.name for one in view.servers if one.name in staying and not one.healthy]
     already = f" (unreachable already: {', '.join(failed)})" if failed else ""
     return f"{count(voters, 'server')} {verb} now, {(voters - 1) // 2} may fail{already}"
+
+
+def check_removal(view: StatusView, gone: ServerView) -> None:
+    """Raise Conflict for the only voter, before a question that could not be answered with yes."""
+    if _voters(view) == {gone.name}:
+        raise Conflict(
+            f"{gone.name} is the only server with a vote, so it cannot be removed",
+            remedy=f"`orbctl server replace {gone.name} NAME=HOST` moves the cluster to another",
+        )
 
 
 def consequence(view: StatusView, gone: ServerView) -> str:

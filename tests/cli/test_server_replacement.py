@@ -3,6 +3,7 @@
 import os
 from dataclasses import replace
 
+import grpc
 import pytest
 from google.protobuf.message import Message
 
@@ -11,7 +12,7 @@ from cli.client import Client
 from orb.cluster import StatusView
 from orb.v1 import control_pb2 as pb
 from tests.cli.conftest import Orbctl
-from tests.cli.fake_control import FakeCluster, a_status
+from tests.cli.fake_control import FakeCluster, Refusal, a_status
 from tests.cli.test_server import S4, a_server, changes
 
 
@@ -173,3 +174,42 @@ def test_a_learner_that_has_answered_stays_when_its_predecessor_returns(
     cluster.calls = Calls()
     result = orbctl("server", "replace", "s4", S4, "--timeout", "30s", "-y")
     assert (result.exit_code, cluster.asked("RemoveServer"), seen) == (0, [], []), result.output
+
+
+def at_loopback(role: str) -> StatusView:
+    """The cluster has recorded s4 by its IP address."""
+    new = replace(a_server("s4", role), address="127.0.0.1:7400", peer_address="127.0.0.1:7401")
+    return a_status(servers=(a_server("s1", "leader"), replace(new, version="0.2.0")))
+
+
+ADDED = pb.AddServerRequest(
+    name="s4", client_address="127.0.0.1:7400", peer_address="127.0.0.1:7401"
+)
+
+
+def test_a_repeated_replacement_by_host_name_keeps_the_new_server(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    cluster.status = at_loopback("follower")
+    result = orbctl("server", "replace", "s4", "s4=localhost", "-y")
+    assert (result.exit_code, changes(cluster)[0]) == (0, ADDED)
+    assert pb.RemoveServerRequest(name="s4") not in changes(cluster)
+
+
+@pytest.mark.parametrize(("place", "is_same"), [("localhost", True), ("localhost:7400:7", False)])
+def test_a_repeated_addition_by_host_name_gives_the_vote(
+    orbctl: Orbctl, cluster: FakeCluster, place: str, *, is_same: bool
+) -> None:
+    cluster.status = at_loopback("learner")
+    code = grpc.StatusCode.FAILED_PRECONDITION
+    cluster.refusals.append(Refusal(method="AddServer", code=code, error="Conflict"))
+    result = orbctl("server", "add", f"s4={place}")
+    wanted = (0, [ADDED, pb.PromoteServerRequest(name="s4")]) if is_same else (1, [])
+    assert (result.exit_code, changes(cluster)[1:]) == wanted
+
+
+def test_the_only_voter_is_refused_without_a_question(orbctl: Orbctl, cluster: FakeCluster) -> None:
+    cluster.status = at_loopback("learner")
+    result = orbctl("server", "remove", "s1")
+    assert (result.exit_code, changes(cluster)) == (1, [])
+    assert "s1 is the only server with a vote" in result.stderr
