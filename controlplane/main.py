@@ -95,8 +95,19 @@ def _back_up(config: ServerConfig, target: Path) -> int:
     except (OrbError, OSError) as error:
         sys.stderr.write(f"orb-server: cannot back up to {target}: {error}\n")
         return EXIT_DAMAGED if isinstance(error, StorageDamaged) else EXIT_FAILED
-    sys.stdout.write(f"{target} has the data of server {config.name} up to entry {index:,}\n")
+    _say_done(f"{target} has the data of server {config.name} up to entry {index:,}")
     return 0
+
+
+def _say_done(line: str) -> None:
+    """Print the result. The work has succeeded, also if the output is closed or full."""
+    if sys.stdout is None:
+        return
+    try:
+        sys.stdout.write(f"{line}\n")
+        sys.stdout.flush()
+    except (OSError, UnicodeError):
+        sys.stdout = None  # else Python tries again at its end, and changes the exit code
 
 
 def _exit_at_signals() -> None:
@@ -127,9 +138,9 @@ def _recover(config: ServerConfig) -> int:
     except (OrbError, OSError) as error:
         sys.stderr.write(f"orb-server: {error}\n")
         return EXIT_DAMAGED if isinstance(error, StorageDamaged) else EXIT_FAILED
-    sys.stdout.write(
+    _say_done(
         f"server {config.name} is now the only server of its cluster, with the data up to "
-        f"entry {index:,}. Start it, and add the others with empty folders and `join`\n"
+        f"entry {index:,}. Start it, and add the others with empty folders and `join`"
     )
     return 0
 

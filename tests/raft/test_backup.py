@@ -120,6 +120,15 @@ def test_the_command_makes_a_copy_and_refuses_an_empty_name(tmp_path: Path) -> N
     assert (codes, recovered(tmp_path / "copy")) == ([0, 2], 4)
 
 
+@pytest.mark.parametrize("output", [">&-", ">/dev/full"])
+def test_the_command_succeeds_without_a_usable_output(tmp_path: Path, output: str) -> None:
+    a_copy(tmp_path / "data")
+    words = ["backup", f"{tmp_path}/copy", "--name=s1", f"--data={tmp_path}/data"]
+    command = ["sh", "-c", f'"$@" {output}', "sh", sys.executable, "-m", "controlplane.main"]
+
+    assert (subprocess.call([*command, *words]), recovered(tmp_path / "copy")) == (0, 4)
+
+
 def test_a_recovered_log_without_its_end_is_copied_once_the_server_has_continued(
     tmp_path: Path,
 ) -> None:
