@@ -152,12 +152,9 @@ def load(
     partial = why_partial(() if listed else manifests, variables, target_environment, problems)
     documents = _documents(assembly := Assembly(files, problems), manifests)
     asked = project_name or variables.get("COMPOSE_PROJECT_NAME")
-    written = written_name(documents, variables, Problems() if asked else problems)
-    name = asked or written or name_of_folder(folder) or FALLBACK_NAME
-    assembly.name = written or name
+    name, named_after = _name(assembly, documents, variables, asked, folder)
     variables = {**variables, "COMPOSE_PROJECT_NAME": name}
     origin = Origin(folder, variables, (manifests[0].absolute(),))
-    named_after = None if asked or written else folder.absolute()
     _warn_of_folder(named_after, manifests[0], environment, problems)
     root = _assembled(assembly, documents, origin, name, named_after)
     context = _context(assembly, folder, variables, here=here)
@@ -198,6 +195,20 @@ def listed_manifests(environment: Mapping[str, str]) -> tuple[Path, ...]:
     """The files that COMPOSE_FILE selects in the current folder."""
     problems = Problems()
     return _listed(environment, DEFAULT_ENVIRONMENT, Files(problems), problems)
+
+
+def _name(
+    assembly: Assembly,
+    documents: Sequence[MapNode],
+    variables: Mapping[str, str],
+    asked: str | None,
+    folder: Path,
+) -> tuple[str, Path | None]:
+    """The app's name, and the folder that gave it, if any. Tells *assembly* the written one."""
+    written = written_name(documents, variables, Problems() if asked else assembly.problems)
+    name = asked or written or name_of_folder(folder) or FALLBACK_NAME
+    assembly.name = written or name
+    return name, None if asked or written else folder.absolute()
 
 
 def _context(
