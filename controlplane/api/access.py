@@ -38,7 +38,7 @@ def permitted_user(state: State, agreement: Log, context: Context, verb: Verb) -
                 remedy="use a certificate of the kind `user:<name>`",
             )
         raise Denied(
-            f"{who} may not {verb.value} here: this certificate was withdrawn with `orbctl forget`",
+            f"{who} may not {verb.value} here: this certificate was withdrawn with `forget`",
             remedy=(
                 f"`orbctl init --renew --user {who.name}` on the machine with the cluster's CA "
                 "creates a new one"

@@ -34,7 +34,7 @@ def test_a_person_whose_access_is_withdrawn_is_refused_and_loses_open_calls(tmp_
         how = "`orbctl init --renew --user ann` on the machine with the cluster's CA"
         refused = (
             "Denied",
-            "user:ann may not read here: this certificate was withdrawn with `orbctl forget`",
+            "user:ann may not read here: this certificate was withdrawn with `forget`",
             f"{how} creates a new one",
         )
         with pytest.raises(grpc.aio.AioRpcError) as ended:
