@@ -23,6 +23,8 @@ Many programs listen only after their own check has succeeded."""
 ASSUMED_PORT_MS: Final = Millis(10_000)
 """How long a start may wait for a port that only the image names. A worker with the image of a web
 service never opens it."""
+DATABASE_PORT_MS: Final = Millis(60_000)
+"""The same for a known database. Its first start runs scripts before it opens the port."""
 UNANSWERED_MAX: Final = 2
 """Consecutive probes without a result after which users are told; the engine may just be busy."""
 REPORTED_WITHIN_MS: Final = Millis(10_000)
@@ -62,6 +64,8 @@ class Prober:
         connections: the task's own check may succeed although it listens elsewhere."""
         self.image_port: int | None = None
         """The port that the image names; it counts if the manifest names none."""
+        self.is_database = False
+        """Whether it is a known database for which the manifest names no port."""
         self._is_closed = False
         """Whether the task is well, but its port accepted no connection."""
         self._is_reached = False
@@ -183,7 +187,8 @@ class Prober:
         if self.health.was_ready or self._since is None:
             return False
         is_assumed = self.port is None and not self._is_reached
-        most = min(check.interval_ms, ASSUMED_PORT_MS) if is_assumed else check.interval_ms
+        patience = DATABASE_PORT_MS if self.is_database else ASSUMED_PORT_MS
+        most = min(check.interval_ms, patience) if is_assumed else check.interval_ms
         return self._passed() - self._since < most
 
     async def _is_shut(self) -> bool:

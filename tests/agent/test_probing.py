@@ -105,11 +105,15 @@ class StartsTwice(FakeRuntime):
 
 
 @pytest.mark.parametrize(
-    ("is_declared", "opens_at", "ready_at"),
-    [(True, 0, 0), (True, 4, 5), (True, 90, 30), (False, 0, 0), (False, 4, 5), (False, 90, 10)],
+    ("known_by", "opens_at", "ready_at"),
+    [
+        *[("port", 0, 0), ("port", 4, 5), ("port", 90, 30)],
+        *[("", 0, 0), ("", 4, 5), ("", 90, 10)],
+        *[("volume", 0, 0), ("volume", 15, 15), ("volume", 90, 30)],
+    ],
 )
 def test_a_new_database_is_not_ready_before_docker_would_ask_unless_its_port_is_open(
-    is_declared: bool,  # noqa: FBT001 - a parameter of the test
+    known_by: str,
     opens_at: int,
     ready_at: int,
 ) -> None:
@@ -121,7 +125,8 @@ def test_a_new_database_is_not_ready_before_docker_would_ask_unless_its_port_is_
         runtime.opens_at = clock.monotonic() + opens_at
         started = await runtime.start(an_assignment(1, "fake/well"))
         prober = Prober(runtime, clock, TaskId(1), ready=False)
-        prober.port = 5432 if is_declared else None
+        prober.port = 5432 if known_by == "port" else None
+        prober.is_database = known_by == "volume"
         prober.begin(started.started_at, image_port=5432)
         check = replace(CHECK, interval_ms=Millis(30_000), start_interval_ms=Millis(1_000))
         asking = asyncio.ensure_future(prober.until_dead(check, lambda: None))
