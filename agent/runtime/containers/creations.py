@@ -27,6 +27,8 @@ from agent.runtime.containers.mounts import (
     may_need_server,
 )
 from agent.runtime.containers.partial_copies import NOTES, Folders, PartialCopies
+from agent.runtime.containers.sent_folders import open_sent_folders
+from agent.runtime.containers.volume_owners import keeping_access
 from orb.ids import TaskId
 from orb.logs import Logger
 from orb.spec import MountKind
@@ -95,11 +97,14 @@ class Creations:
                 held = {key: one for key, one in empty.items() if ours.may_hang_on <= {key}}
                 self._awaited[name] = ours = replace(ours, empty=await self._copies.unused(held))
                 self._save()
-                with self._noting_silence(name, ours):
-                    return await self._request(assignment, body, name)
+                async with keeping_access(empty.values(), assignment.spec.container.user):
+                    with self._noting_silence(name, ours):
+                        identity = await self._request(assignment, body, name)
         finally:
             del self._awaited[name]
             self._save()
+        await open_sent_folders(self._engine, identity, assignment.spec.container)
+        return identity
 
     def forget(self, task: TaskId, *, has_container: bool) -> None:
         """Forget the call of a task that is being removed, unless it may leave a part of a copy.
