@@ -115,7 +115,8 @@ def _with_others(seen: Seen, spec: AppSpec, loaded: "Loaded", *, keep: bool) -> 
     if seen.spec is None or not (keep or loaded.unselected):
         return spec
     serving = running_services(seen.spec, seen.services)
-    whole = with_kept(spec, seen.spec, None if keep else loaded.unselected, serving)
+    wanted = None if keep else loaded.unselected
+    whole = with_kept(spec, seen.spec, wanted, serving, loaded.unselected)
     there = {one.name for one in whole.services}
     names = [one.name for one in whole.services if one.name in loaded.unselected]
     if names:

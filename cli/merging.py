@@ -25,7 +25,7 @@ def merged(
 ) -> AppSpec:
     """*base* with the changes of *mine* and *theirs*; *mine* wins where both changed something.
     *reserving* names the services of *mine* with explicit CPU reservations."""
-    base, mine, theirs = map(_as_declared, (base, mine, theirs))
+    base, mine, theirs = map(as_declared, (base, mine, theirs))
     mine = _with_stored_reservations(mine, base, reserving)
     parts: dict[str, Any] = {}
     for part in PARTS:
@@ -48,11 +48,11 @@ def clashes(
     """The parts that both changed differently. *since* has all parts that were changed meanwhile,
     including reverted ones, so that a reverted change is not applied again. Data counts if both
     gave it a new writer, as when each renames a database."""
-    mine = _with_stored_reservations(_as_declared(mine), _as_declared(base), reserving)
+    mine = _with_stored_reservations(as_declared(mine), as_declared(base), reserving)
     changed = touched(base, theirs).union(since)
     both = touched(base, mine, reserving) & touched(mine, theirs) & changed
     whole = merged(base, mine, theirs, reserving)
-    chosen = _Versions(*(_as_declared(one).services for one in (base, mine, theirs))).merged(())
+    chosen = _Versions(*(as_declared(one).services for one in (base, mine, theirs))).merged(())
     both = both.union(*(_lost_needs(one, whole) for one in chosen if one.name not in both))
     writers = second_writers(whole, theirs, mine)
     is_rename = may_be_renamed if missing(base.services, mine.services) else is_likely_renamed
@@ -72,8 +72,8 @@ def _lost_needs(service: ServiceSpec, whole: AppSpec) -> Iterator[str]:
 
 def touched(old: AppSpec, new: AppSpec, reserving: Collection[str] = ()) -> frozenset[str]:
     """The parts that differ, named as in releases: `web`, `volume data`."""
-    old = _as_declared(old)
-    new = _with_stored_reservations(_as_declared(new), old, reserving)
+    old = as_declared(old)
+    new = _with_stored_reservations(as_declared(new), old, reserving)
     found: list[str] = []
     for part, word in PARTS.items():
         before, after = by_name(getattr(old, part)), by_name(getattr(new, part))
@@ -93,7 +93,7 @@ def with_held_defaults(
 
     *stated_modes* has the paths of files with explicit permissions; None: any file may have them.
     """
-    known = by_name(_as_declared(old).services)
+    known = by_name(as_declared(old).services)
     stored = {one.name for one in new.secrets if one.external}
 
     def held(service: ServiceSpec) -> ServiceSpec:
@@ -177,7 +177,7 @@ def _with_stored_reservations(new: AppSpec, old: AppSpec, reserving: Collection[
     return replace(new, services=tuple(map(held, new.services)))
 
 
-def _as_declared(spec: AppSpec) -> AppSpec:
+def as_declared(spec: AppSpec) -> AppSpec:
     """The spec without the digests of external secrets, which the servers add."""
     stored = {one.name for one in spec.secrets if one.external}
     if not stored:

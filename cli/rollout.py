@@ -10,7 +10,7 @@ from cli.apply_release import wait_for_paused_release
 from cli.columns import view_table
 from cli.completion import complete_name
 from cli.formatting import coloured, local_time, now, plain
-from cli.kept_services import finished_services
+from cli.kept_services import finished_services, followers
 from cli.naming import COUNT_MAX, find_app, of_container_name, split_release
 from cli.older_servers import failed_replica
 from cli.output import document_option, listing, print_document, print_views, single
@@ -195,7 +195,8 @@ def restart(
 ) -> None:
     """Replace the tasks of services or of an app, as an update does.
 
-    Finished one-time tasks, such as a job that fills a database, run again only if you name them.
+    Finished one-time tasks, such as a job that fills a database, run again only if you name them,
+    or if they depend on a restarted service with `restart: true`.
     """
     environment = scope.environment
 
@@ -240,11 +241,16 @@ async def _without_finished_jobs(
     once = [name for name in names if name in ended and name not in named]
     if not once or len(once) == len(names):
         return ()
-    if len(once) == 1:
-        note(f"{once[0]} runs once and is not started again; name it to run it again")
-    else:
-        note(f"{', '.join(once)} run once and are not started again; name them to run them again")
-    return tuple(name for name in names if name not in once)
+    restarted = tuple(name for name in names if name not in once)
+    again = followers(found.spec.services, restarted)
+    for name in (name for name in once if name in again):
+        note(f"{name} runs again, because its `depends_on` has `restart: true`")
+    left = [name for name in once if name not in again]
+    if len(left) == 1:
+        note(f"{left[0]} runs once and is not started again; name it to run it again")
+    elif left:
+        note(f"{', '.join(left)} run once and are not started again; name them to run them again")
+    return restarted
 
 
 @rollout.command()

@@ -316,3 +316,59 @@ def test_what_config_prints_keeps_the_names_that_an_unselected_service_links_to(
     before = loaded(home / "project", LINKED, "debug").app
     after = loaded(tmp_path, orbctl("config").stdout)
     assert with_other_services(Seen(1, before), after.app, after, keep=False) == before
+
+
+TOOLS = """
+name: shop
+services:
+  web: {image: w, configs: [settings]}
+  db: {image: "db:1"}
+  wipe: {image: w, profiles: [tools], restart: "no", WIPE}
+  seed:
+    image: w
+    profiles: [tools]
+    restart: "no"
+    depends_on: {wipe: {condition: service_completed_successfully}}
+configs: {settings: {content: a}}
+"""
+FOLLOWS = TOOLS.replace("WIPE", "depends_on: {db: {condition: service_started, restart: true}}")
+SHARES = TOOLS.replace("WIPE", "configs: [settings]")
+
+
+@pytest.mark.parametrize("keep", [False, True])
+@pytest.mark.parametrize(
+    ("text", "old", "new", "stay"),
+    [
+        (FOLLOWS, "db:1", "db:2", []),
+        (FOLLOWS, "content: a", "content: b", ["seed", "wipe"]),
+        (FOLLOWS, '"db:1"', '"db:1", scale: 2', ["seed", "wipe"]),
+        (SHARES, "content: a", "content: b", []),
+        (SHARES, "db:1", "db:2", ["seed", "wipe"]),
+    ],
+    ids=["dependency", "other service", "scaled", "shared config", "no restart"],
+)
+def test_tools_of_another_profile_are_left_out_if_one_would_run_again(
+    tmp_path: Path, text: str, old: str, new: str, stay: list[str], *, keep: bool
+) -> None:
+    before, after = loaded(tmp_path, text, "tools").app, loaded(tmp_path, text.replace(old, new))
+    seen = Seen(1, before, services=(ended("wipe"), ended("seed")))
+    whole = with_other_services(seen, after.app, after, keep=keep)
+    assert [one.name for one in whole.services] == sorted(["db", "web", *stay])
+
+
+def test_a_step_that_a_running_service_needs_stays(tmp_path: Path) -> None:
+    text = SHARES.replace('    restart: "no"\n', "    restart: always\n")
+    before = loaded(tmp_path, text, "tools").app
+    after = loaded(tmp_path, text.replace("content: a", "content: b"))
+    whole = with_other_services(Seen(1, before), after.app, after, keep=False)
+    assert [one.name for one in whole.services] == ["db", "seed", "web", "wipe"]
+
+
+def test_a_restart_names_the_one_time_tasks_that_follow_it(
+    orbctl: Orbctl, cluster: FakeCluster, home: Path
+) -> None:
+    describe(cluster, loaded(home / "project", FOLLOWS, "tools").app, ended("wipe"), ended("seed"))
+    assert orbctl("rollout", "restart", "shop", "-d").stderr.splitlines()[:2] == [
+        "wipe runs again, because its `depends_on` has `restart: true`",
+        "seed runs once and is not started again; name it to run it again",
+    ]
