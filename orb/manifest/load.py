@@ -1,25 +1,21 @@
 """Loads an app from files: read, parse, insert variables, merge, interpret, check."""
 
-import os
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
+from orb.manifest import app_names
 from orb.manifest.app import (
     check_dependencies,
-    name_of_folder,
     note_confining_sidecars,
     note_defaults,
     note_own_data,
     read_app,
-    warn_if_cut,
     warn_of_missing_sidecars,
     warn_of_shared_addresses,
     warn_of_surplus_sidecars,
     warn_of_unreachable,
-    written_name,
 )
 from orb.manifest.assemble import Assembly, Origin, folder_of, services_in
 from orb.manifest.build_spec import BuildSpec
@@ -64,8 +60,7 @@ from orb.manifest.schedulers import warn_of_schedulers
 from orb.spec import DEFAULT_ENVIRONMENT, AppSpec
 from orb.validate import findings
 
-FALLBACK_NAME: Final = "app"
-"""The name of an app whose folder's name has no letter or digit."""
+FALLBACK_NAME: Final = app_names.FALLBACK_NAME
 
 _WITHOUT_FOLDER = (
     "Unlike in Compose, `${PWD}/data` is then `/data`, as under `sudo`. Write `./data`; if the app "
@@ -152,10 +147,10 @@ def load(
     partial = why_partial(() if listed else manifests, variables, target_environment, problems)
     documents = _documents(assembly := Assembly(files, problems), manifests)
     asked = project_name or variables.get("COMPOSE_PROJECT_NAME")
-    name, named_after = _name(assembly, documents, variables, asked, folder)
+    name, named_after = app_names.chosen(assembly, documents, variables, asked, folder)
     variables = {**variables, "COMPOSE_PROJECT_NAME": name}
     origin = Origin(folder, variables, (manifests[0].absolute(),))
-    _warn_of_folder(named_after, manifests[0], environment, problems)
+    app_names.warn_of_folder(named_after, manifests[0], environment, problems)
     root = _assembled(assembly, documents, origin, name, named_after)
     context = _context(assembly, folder, variables, here=here)
     wanted = profiles or _listed_profiles(variables)
@@ -197,20 +192,6 @@ def listed_manifests(environment: Mapping[str, str]) -> tuple[Path, ...]:
     return _listed(environment, DEFAULT_ENVIRONMENT, Files(problems), problems)
 
 
-def _name(
-    assembly: Assembly,
-    documents: Sequence[MapNode],
-    variables: Mapping[str, str],
-    asked: str | None,
-    folder: Path,
-) -> tuple[str, Path | None]:
-    """The app's name, and the folder that gave it, if any. Tells *assembly* the written one."""
-    written = written_name(documents, variables, Problems() if asked else assembly.problems)
-    name = asked or written or name_of_folder(folder) or FALLBACK_NAME
-    assembly.name = written or name
-    return name, None if asked or written else folder.absolute()
-
-
 def _context(
     assembly: Assembly, folder: Path, variables: Mapping[str, str], *, here: bool
 ) -> Context:
@@ -226,28 +207,6 @@ def _documents(assembly: Assembly, manifests: Sequence[Path]) -> list[MapNode]:
     if not documents and not assembly.problems.has_errors:
         assembly.problems.error(Place(str(manifests[0])), "the file is empty")
     return documents
-
-
-def _warn_of_folder(
-    folder: Path | None, manifest: Path, environment: Mapping[str, str], problems: Problems
-) -> None:
-    """Warn if the *folder* that names the app has too long a name, or if the user has entered it by
-    a link of another name."""
-    if folder is None:
-        return
-    name = name_of_folder(folder) or FALLBACK_NAME
-    warn_if_cut(Path(os.path.normpath(folder)).name, Place(str(manifest)), problems)
-    entered = Path(environment.get("PWD", ""))
-    for each in (entered, *entered.parents) if entered.is_absolute() else ():
-        with suppress(OSError, ValueError):
-            is_link = each.is_symlink() and each.samefile(folder)
-            if is_link and name_of_folder(each) != name:
-                message = (
-                    f"the app is called {name} after its folder, not after the link {each.name} "
-                    "as in Compose"
-                )
-                remedy = "Write `name:`: in another folder it is a new app, with empty volumes."
-                problems.warn(Place(str(manifest)), message, remedy)
 
 
 def _listed_profiles(variables: Mapping[str, str]) -> tuple[str, ...]:

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Final
 
-from orb.manifest import chapters
+from orb.manifest import chapters, volumes_chapter
 from orb.manifest import other_keys as build
 from orb.manifest import other_keys as other
 from orb.manifest import service_keys as service
@@ -162,7 +162,7 @@ def _lines() -> Iterator[str]:
     yield from _table(("What", "Source"), _FILES.items())
     yield from ("", *chapters.PROJECT, "", *chapters.DIFFERENCES)
     yield from _chapter("Binds", *chapters.BINDS)
-    yield from _chapter("Volumes", *chapters.VOLUMES)
+    yield from _chapter("Volumes", *volumes_chapter.VOLUMES)
     yield from _chapter("Permissions", *chapters.PERMITTED, "")
     settings = ((f"`{name}`", what) for name, what in _PERMISSIONS.items())
     yield from _table(("Permission", "Settings that need it"), settings)
