@@ -32,6 +32,7 @@ from controlplane.state.tables import (
     Service,
     State,
 )
+from orb.contents import FileKind
 from orb.ids import ServiceKey
 from orb.lifecycle import ReleaseStatus
 from orb.spec import ServiceSpec, TaskSpec
@@ -120,7 +121,7 @@ def _restores_good(state: State, key: ServiceKey, spec: ServiceSpec) -> bool:
     """Whether it is the service of a good release as an undo or rollback restores it: with the
     current stored secrets, and maybe with other names for its files. Steps would keep the bad
     version serving."""
-    if state.rules < RESTORES_AT_ONCE_RULES:
+    if state.rules < RESTORES_AT_ONCE_RULES or _serves_with_other_secret(state, key, spec.task):
         return False
     wanted = _without_file_names(spec.task)
     return any(
@@ -130,6 +131,16 @@ def _restores_good(state: State, key: ServiceKey, spec: ServiceSpec) -> bool:
         for one in release.spec.services
         if one.name == key.service
     )
+
+
+def _serves_with_other_secret(state: State, key: ServiceKey, spec: TaskSpec) -> bool:
+    """Whether a secret of *spec* has not reached all replicas. It may be wrong, so it needs its
+    steps."""
+    new = {one.target: one.digest for one in spec.container.files if one.kind is FileKind.SECRET}
+    tasks = (task for one in state.replicas_in(key) for task in state.tasks_in(one.key))
+    revisions = {task.revision for task in tasks if task.wanted and task.ready}
+    files = (one for each in revisions for one in state.specs[key, each].container.files)
+    return any(new.get(one.target, one.digest) != one.digest for one in files)
 
 
 def _without_file_names(task: TaskSpec) -> TaskSpec:

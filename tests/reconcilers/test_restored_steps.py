@@ -90,3 +90,13 @@ def test_an_undo_waits_for_no_approval_if_a_shared_config_returns_under_another_
     toy.do(UndoRelease(app=SHOP, services=("web",)))
     toy.run(120)
     assert running(toy) == (ReleaseStatus.DONE, [("v1", digest_of(b"one"))] * 3)
+
+
+def test_an_undo_does_not_spread_a_secret_that_awaits_its_approval(toy: Toy) -> None:
+    set_secret(toy, b"wrong")
+    toy.run(20)
+    release(toy, "v2")
+    toy.do(UndoRelease(app=SHOP, to=1))
+    toy.run(120)
+    status, tasks = running(toy)
+    assert (status, tasks.count(("v1", digest_of(b"old")))) == (ReleaseStatus.ROLLING, 3)
