@@ -11,6 +11,7 @@ from typing import Final
 from controlplane.state.bound_paths import NODES_MAX
 from controlplane.state.finishing import is_meant_to_end
 from controlplane.state.former_revisions import earlier_spec, retained_revision
+from controlplane.state.one_time_tasks import is_asked_for_health
 from controlplane.state.records import Cause
 from controlplane.state.tables import ATTEMPTS_COUNTED_MAX, Replica, Service, State, Task
 from orb.ids import Millis, NodeName, ReplicaKey, TaskId
@@ -19,6 +20,8 @@ from orb.spec import RestartCondition, ServiceSpec
 
 PERIOD_MS_MIN: Final = 5 * 60_000
 """A restart delay of this length is a schedule. Workers have shorter ones, and must not end."""
+PERIODIC_RULES: Final = 3
+"""Since these rules, a successful run of a periodic task is no failure."""
 
 
 def gets_no_next_task(state: State, service: Service, key: ReplicaKey) -> bool:
@@ -149,11 +152,13 @@ def is_success(spec: ServiceSpec, task: Task) -> bool:
 
 
 def is_periodic(spec: ServiceSpec) -> bool:
-    """Whether it uses its restart delay as a schedule, as is usual with Swarm."""
+    """Whether it uses its restart delay as a schedule, as is usual with Swarm. A service with a
+    limit of attempts or a health check is meant to keep running."""
     policy, task = spec.restart, spec.task
     if policy.delay_ms < PERIOD_MS_MIN or policy.condition is not RestartCondition.ANY:
         return False
-    return not (spec.is_job or task.ports or spec.ingress or spec.autoscale)
+    is_server = task.ports or spec.ingress or spec.autoscale or is_asked_for_health(task)
+    return not (spec.is_job or is_server or policy.attempts_max)
 
 
 def is_good_end(spec: ServiceSpec, task: Task) -> bool:

@@ -24,7 +24,7 @@ from controlplane.state.commands import (
 )
 from controlplane.state.drafts import changed
 from controlplane.state.kept_folders import has_better_copy
-from controlplane.state.last_tasks import not_run_on, only_asked
+from controlplane.state.last_tasks import PERIODIC_RULES, is_periodic, not_run_on, only_asked
 from controlplane.state.left_data import creates_named_volume, node_with_external
 from controlplane.state.lost_work import is_awaited
 from controlplane.state.stamp import Stamp
@@ -353,7 +353,8 @@ def _counts_as_failure(state: State, task: Task) -> bool:
     service = state.services.get(task.replica.owner)
     if service is None or task.state is not TaskState.STOPPED:
         return task.state is TaskState.FAILED
-    return not finishing.is_meant_to_end(service.spec, task)
+    is_a_run = state.rules >= PERIODIC_RULES and is_periodic(service.spec)
+    return not (is_a_run or finishing.is_meant_to_end(service.spec, task))
 
 
 def _clears_failures(state: State, stamp: Stamp, task: Task) -> bool:

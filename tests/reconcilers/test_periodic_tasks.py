@@ -11,7 +11,7 @@ from controlplane.reconcilers.next_steps import next_step
 from controlplane.state.tables import Task
 from orb.ids import Millis, ReplicaKey
 from orb.lifecycle import Availability, ReleaseStatus, TaskState
-from orb.spec import Mode, Port, RestartPolicy, ServiceSpec
+from orb.spec import Healthcheck, Mode, Port, RestartPolicy, ServiceSpec
 from orb.work import Report
 from tests.api.looks import a_look
 from tests.factories import a_service_key, a_service_spec
@@ -105,7 +105,21 @@ def test_a_worker_with_a_short_delay_must_keep_running() -> None:
     assert released(periodic("v1", 60)).release()[1] is ReleaseStatus.FAILED
 
 
-def test_a_server_must_keep_running() -> None:
+@pytest.mark.parametrize(
+    "changes", [{"ports": (Port(target=80),)}, {"healthcheck": Healthcheck(test=("CMD", "true"))}]
+)
+def test_a_server_must_keep_running(changes: dict) -> None:
     spec = periodic("v1")
-    server = replace(spec, task=replace(spec.task, ports=(Port(target=80),)))
+    server = replace(spec, task=replace(spec.task, **changes))
     assert released(server).release()[1] is ReleaseStatus.FAILED
+
+
+def test_one_that_has_used_up_its_attempts_is_not_shown_as_ready() -> None:
+    spec = periodic("v1", 300)
+    toy = released(replace(spec, restart=replace(spec.restart, attempts_max=1)))
+    assert (toy.ended, toy.shown()[1]) == (["v1"] * 6, 0)
+
+
+def test_its_successful_runs_do_not_count_as_failures() -> None:
+    toy = released(periodic("v1", 300))
+    assert [one.failures for one in toy.state.replicas.values()] == [()] * 3
