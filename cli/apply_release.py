@@ -1,11 +1,12 @@
 """Applies a spec, and merges it with releases that others created meanwhile."""
 
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final, TypeVar, cast
 
 from cli.apply_arguments import without_missing_dependencies
 from cli.attached_files import with_known_names
+from cli.finished_tools import repeated_tools
 from cli.formatting import duration
 from cli.kept_services import finished_services, running_services, with_kept, with_linked_names
 from cli.merging import clashes, merged, touched, with_held_defaults
@@ -112,20 +113,32 @@ def with_other_services(
 
 
 def _with_others(seen: Seen, spec: AppSpec, loaded: "Loaded", *, keep: bool) -> AppSpec:
-    if seen.spec is None or not (keep or loaded.unselected):
+    now = seen.spec
+    if now is None or not (keep or loaded.unselected):
         return spec
-    serving = running_services(seen.spec, seen.services)
-    wanted = None if keep else loaded.unselected
-    whole = with_kept(spec, seen.spec, wanted, serving, loaded.unselected)
+    serving = running_services(now, seen.services)
+
+    def with_services_of(app: AppSpec) -> AppSpec:
+        whole = with_kept(spec, app, None if keep else loaded.unselected, serving)
+        links = (loaded.unselected_links.get(one.name, ()) for one in whole.services)
+        return with_linked_names(whole, now, sorted(each for some in links for each in some))
+
+    whole = with_services_of(now)
+    running = (view.name for view in seen.services if view.running)
+    ended = set(finished_services(now, seen.services)).difference(running)
+    if tools := ended.intersection((loaded.whole or loaded).unselected):
+        held = with_held_defaults(whole, now, loaded.reserving, loaded.stated_modes)
+        again = repeated_tools(now, held, tools)
+        others = tuple(one for one in now.services if one.name not in again)
+        whole = with_services_of(replace(now, services=others))
     there = {one.name for one in whole.services}
     names = [one.name for one in whole.services if one.name in loaded.unselected]
     if names:
         note(f"no enabled profile selects {', '.join(names)}: not changed in the cluster")
-    for one in seen.spec.services:
+    for one in now.services:
         if one.name not in there and (keep or one.name in loaded.unselected):
             note(f"{one.name} is left out: it runs once, and this change would run it again")
-    links = [each for name in there for each in loaded.unselected_links.get(name, ())]
-    return with_linked_names(whole, seen.spec, sorted(links))
+    return whole
 
 
 async def apply_after_others(

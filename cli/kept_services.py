@@ -1,12 +1,11 @@
 """Adds services to a spec that the app has, but the manifest lacks or does not select."""
 
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 
-from cli.merging import as_declared
 from orb.cluster import ServiceView
-from orb.combined_specs import aligned, beside, by_name, missing, needed_by
-from orb.spec import AppSpec, Dependency, RestartCondition, ServiceSpec
+from orb.combined_specs import aligned, beside, by_name, missing
+from orb.spec import AppSpec, RestartCondition, ServiceSpec
 
 
 def with_kept(
@@ -14,7 +13,6 @@ def with_kept(
     now: AppSpec,
     wanted: Collection[str] | None = None,
     serving: Collection[str] | None = None,
-    unselected: Collection[str] = (),
 ) -> AppSpec:
     """*spec* with services that it lacks and the app has *now*, and with what they use.
 
@@ -22,21 +20,11 @@ def with_kept(
     networks, configs and secrets that *spec* redefines, because an app has each only once. A task
     that runs once is left out if that would change it and thereby run it again. *serving* names
     services that keep running, whatever their restart policy is; None if that is not known.
-    *unselected* names those of profiles that are not enabled: they do not run again for a
-    `depends_on` with `restart: true` either.
     """
     lacking = missing(now.services, spec.services)
     kept = [one for one in lacking if wanted is None or one.name in wanted]
     known = {one.name for one in kept if one.may_finish} if serving is None else serving
-    finished = _finished(kept, known)
-    again = {one.name for one in finished if _would_change(one, spec, kept)}
-    tools = [one for one in finished if one.name in unselected]
-    if any(need.restart for one in tools for need in one.depends_on):
-        whole = beside(spec, now, [one for one in kept if one.name not in again])
-        again |= followers(whole.services, _changed(now, whole)).intersection(by_name(tools))
-    # A later step would stay completed when the profile runs the one before it again.
-    again |= _following(tools, again, lambda _: True)
-    kept = [one for one in kept if one.name not in again]
+    kept = [one for one in kept if one.name in known or not _would_run_again(one, spec, kept)]
     if not kept:
         return spec
     return beside(spec, now, kept, all_parts=wanted is None)
@@ -72,52 +60,17 @@ def _with_names(service: ServiceSpec, before: ServiceSpec, names: Sequence[str])
     return replace(service, task=replace(service.task, container=container))
 
 
-def _finished(kept: Sequence[ServiceSpec], serving: Collection[str]) -> list[ServiceSpec]:
-    """The services that have run once, without those that a service which stays up needs."""
-    staying = (one.name for one in kept if one.name in serving or not _may_end(one))
-    needed = set(needed_by(staying, by_name(kept)))
-    return [one for one in kept if one.name not in needed]
-
-
-def _may_end(service: ServiceSpec) -> bool:
-    is_restarted = service.restart.condition is RestartCondition.ANY
-    return service.is_job or service.may_finish or not is_restarted
-
-
-def _would_change(service: ServiceSpec, spec: AppSpec, kept: Sequence[ServiceSpec]) -> bool:
-    """Whether a declaration in *spec* would change its task. Only the servers know the content of
+def _would_run_again(service: ServiceSpec, spec: AppSpec, kept: Sequence[ServiceSpec]) -> bool:
+    """Whether the service, which is not serving, has run once and a change in *spec* would run it
+    again. Dependencies of other kept services are excluded. Only the servers know the content of
     external secrets."""
+    may_end = service.restart.condition is not RestartCondition.ANY or service.may_finish
+    runs_once = service.is_job or may_end
+    if not runs_once or any(service.name in {w.service for w in o.depends_on} for o in kept):
+        return False
     known = replace(spec, secrets=tuple(one for one in spec.secrets if one.digest))
     names = {one.name for one in (*spec.services, *kept)}
     return aligned(service, known, names).task != service.task
-
-
-def _changed(now: AppSpec, spec: AppSpec) -> set[str]:
-    """The services whose tasks may change."""
-    before = by_name(as_declared(now).services)
-    services = (one for one in as_declared(spec).services if one.name in before)
-    return {one.name for one in services if one.task != before[one.name].task}
-
-
-def followers(services: Sequence[ServiceSpec], restarted: Iterable[str]) -> set[str]:
-    """The services that start again with these because of `restart: true`, also through others."""
-    return _following(services, restarted, lambda need: need.restart)
-
-
-def _following(
-    services: Sequence[ServiceSpec], names: Iterable[str], counts: Callable[[Dependency], bool]
-) -> set[str]:
-    after: dict[str, list[str]] = {}
-    for one in services:
-        for need in filter(counts, one.depends_on):
-            after.setdefault(need.service, []).append(one.name)
-    found: set[str] = set()
-    waiting = list(names)
-    while waiting:
-        fresh = set(after.get(waiting.pop(), ())) - found
-        found |= fresh
-        waiting += fresh
-    return found
 
 
 def running_services(spec: AppSpec, views: Iterable[ServiceView]) -> Collection[str]:

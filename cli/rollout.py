@@ -9,8 +9,9 @@ from cli.apply import release_option, report_and_wait, wait_for_release
 from cli.apply_release import wait_for_paused_release
 from cli.columns import view_table
 from cli.completion import complete_name
+from cli.finished_tools import followers
 from cli.formatting import coloured, local_time, now, plain
-from cli.kept_services import finished_services, followers
+from cli.kept_services import finished_services
 from cli.naming import COUNT_MAX, find_app, of_container_name, split_release
 from cli.older_servers import failed_replica
 from cli.output import document_option, listing, print_document, print_views, single

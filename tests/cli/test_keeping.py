@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from cli.apply_arguments import selected
 from cli.apply_release import Seen, with_other_services
 from cli.kept_services import with_kept
 from orb.cluster import ServiceView
@@ -372,3 +373,31 @@ def test_a_restart_names_the_one_time_tasks_that_follow_it(
         "wipe runs again, because its `depends_on` has `restart: true`",
         "seed runs once and is not started again; name it to run it again",
     ]
+
+
+def names_sent(
+    before: AppSpec, after: Loaded, *views: ServiceView, only: bool = False
+) -> list[str]:
+    seen = Seen(1, before, services=views or (ended("wipe"), ended("seed")))
+    whole = with_other_services(seen, after.app, after, keep=False, only=only)
+    return [one.name for one in whole.services]
+
+
+def test_an_apply_of_one_service_runs_no_tool_again(tmp_path: Path) -> None:
+    before = loaded(tmp_path, FOLLOWS, "tools").app
+    after = selected(loaded(tmp_path, FOLLOWS.replace("db:1", "db:2")), ["db"], with_needs=True)
+    assert names_sent(before, after, only=True) == ["db", "web"]
+
+
+@pytest.mark.parametrize(("running", "done"), [("wipe", "seed"), ("seed", "wipe")])
+def test_a_tool_that_runs_stays_with_what_it_needs(tmp_path: Path, running, done) -> None:
+    before = loaded(tmp_path, FOLLOWS, "tools").app
+    after = loaded(tmp_path, FOLLOWS.replace("db:1", "db:2"))
+    views = a_service_view(running, desired=1, running=1), ended(done)
+    assert names_sent(before, after, *views) == ["db", "seed", "web", "wipe"]
+
+
+def test_the_link_of_a_tool_is_no_change_of_its_dependency(tmp_path: Path) -> None:
+    text = FOLLOWS.replace("depends_on: {db:", "links: ['db:store'], depends_on: {db:")
+    before = loaded(tmp_path, text, "tools").app
+    assert names_sent(before, loaded(tmp_path, text)) == ["db", "seed", "web", "wipe"]
