@@ -5,13 +5,13 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from agent import verdict
+from agent.database_start import awaited_port
 from agent.probing import Prober, ingress_of
 from agent.runner_tools import Tools
 from agent.runtime.base import Running
 from agent.task_record import TaskRecord
 from agent.task_reports import with_facts
 from orb.concurrency import run_until_set
-from orb.data_folders import database_mounts
 from orb.lifecycle import TaskState
 from orb.logs import Logger
 from orb.work import first_tcp_port
@@ -40,10 +40,10 @@ class HealthWatch:
         assignment = self._record.assignment
         assumed = seen.image_port or assignment.ingress_port or None
         check = verdict.check_for(assignment.spec, seen.image_healthcheck, assumed)
-        self._prober.port = declared = first_tcp_port(assignment.spec.ports)
-        self._prober.is_database = declared is None and bool(database_mounts(assignment.spec))
-        awaited = _awaited_port(seen, is_database=self._prober.is_database)
-        self._prober.begin(seen.started_at, awaited)
+        of_database = awaited_port(assignment.spec, seen)
+        self._prober.begin(seen.started_at, of_database or seen.image_port)
+        self._prober.is_database = of_database is not None
+        self._prober.port = first_tcp_port(assignment.spec.ports)
         self._publish(is_asked=check is not None and not seen.is_gone, seen=seen)
         self._log_remark(seen.remark)
         if check is None or seen.is_gone:
@@ -75,10 +75,3 @@ class HealthWatch:
             self._remark_logged = True
             task, name = self._record.assignment.task, self._record.assignment.replica.name
             log.warning("a task does not run as declared", task=task, replica=name, why=remark)
-
-
-def _awaited_port(seen: Running, *, is_database: bool) -> int | None:
-    """The image's port. A database opens it also if a script of the manifest starts it."""
-    if seen.image_port is not None or not is_database:
-        return seen.image_port
-    return min((one.container for one in seen.ports if one.protocol == "tcp"), default=None)

@@ -65,7 +65,7 @@ class Prober:
         self.image_port: int | None = None
         """The port that the image names; it counts if the manifest names none."""
         self.is_database = False
-        """Whether it is a known database for which the manifest names no port."""
+        """Whether *image_port* is that of a database which may run scripts first."""
         self._is_closed = False
         """Whether the task is well, but its port accepted no connection."""
         self._is_reached = False

@@ -6,42 +6,56 @@ from dataclasses import replace
 import pytest
 
 from agent.runtime.base import Running
+from agent.runtime.fake import FakeRuntime
 from orb.ids import Millis
-from orb.spec import Mount, MountKind, Port
+from orb.spec import Mount, MountKind, Port, TaskSpec
 from orb.work import Assignment
 from tests.agent.builders import an_assignment
-from tests.agent.test_ingress_port import NEVER, Late
 from tests.agent.test_worker import CHECK, Bench
 from tests.factories import a_task_spec
-from tests.virtual_time import run
+from tests.virtual_time import LoopClock, run
 
 DATA = "/var/lib/postgresql/data"
+NEVER = 10_000
 
 
-class WithOwnCommand(Late):
-    """The image exposes port 81, but the task does not run the image's command."""
+class WithOwnCommand(FakeRuntime):
+    """The image exposes a port, which opens late. The task does not run the image's command."""
+
+    def __init__(self, exposed: int, seconds: int) -> None:
+        super().__init__(LoopClock())
+        self._exposed, self._opens = exposed, self._clock.monotonic() + seconds
 
     async def start(self, assignment: Assignment) -> Running:
-        exposed = replace(assignment.spec, ports=(*assignment.spec.ports, Port(target=81)))
-        return await super().start(replace(assignment, spec=exposed))
+        ports = (*assignment.spec.ports, Port(target=self._exposed))
+        return await super().start(replace(assignment, spec=replace(assignment.spec, ports=ports)))
+
+    async def probe(self, _task, test, _timeout) -> tuple[bool, str]:
+        return str(self._exposed) not in test or self._clock.monotonic() >= self._opens, ""
 
 
-@pytest.mark.parametrize(
-    ("target", "ports", "opens_at", "ready_at"),
-    [
-        (DATA, (), 15, 15),
-        (DATA, (), NEVER, 60),
-        (DATA, (Port(target=5433),), NEVER, 0),
-        ("/backups", (), NEVER, 0),
-    ],
-)
-def test_it_waits_for_the_port_of_its_image(target, ports, opens_at, ready_at) -> None:
+def database(target: str = DATA, ports: tuple[Port, ...] = (), **container) -> TaskSpec:
     check = replace(CHECK, interval_ms=Millis(300_000), start_interval_ms=Millis(1_000))
     data = Mount(kind=MountKind.VOLUME, source="data", target=target)
     spec = a_task_spec(image="postgres:16", mounts=(data,), ports=ports, healthcheck=check)
+    return replace(spec, container=replace(spec.container, **container))
 
+
+@pytest.mark.parametrize(
+    ("spec", "exposed", "opens_at", "ready_at"),
+    [
+        (database(), 5432, 15, 15),
+        (database(command=("sh", "-c", "mkdir -p /x; start")), 5432, NEVER, 60),
+        (database(ports=(Port(target=5433),)), 5432, NEVER, 0),
+        (database(command=("postgres", "-p", "5433")), 5432, NEVER, 0),
+        (database(environment={"PGPORT": "5433"}), 5432, NEVER, 0),
+        (database("/backups"), 5432, NEVER, 0),
+        (database(), 6379, NEVER, 0),
+    ],
+)
+def test_it_waits_for_the_port_of_its_image(spec, exposed, opens_at, ready_at) -> None:
     async def main() -> None:
-        bench, seconds = Bench(WithOwnCommand(opens_at)), 1
+        bench, seconds = Bench(WithOwnCommand(exposed, opens_at)), 1
         async with bench.working() as worker:
             worker.take([an_assignment(spec=spec)])
             await asyncio.sleep(1)
