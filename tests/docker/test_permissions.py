@@ -1,6 +1,7 @@
 """The folders of an image do not take away the access that a manifest gives."""
 
 import asyncio
+import os
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -12,7 +13,7 @@ from agent.runtime.containers.body import Owner
 from agent.runtime.containers.runtime import DockerRuntime
 from agent.runtime.task_files import Places
 from orb.contents import FOLDER_OPTIONS
-from orb.spec import Mount, MountKind
+from orb.spec import Mount, MountKind, VolumeSpec
 from tests.docker.engines import HOST
 from tests.docker.test_docker_runtime import IMAGE, assignment
 
@@ -84,3 +85,16 @@ def test_a_read_only_container_starts_although_its_folder_cannot_be_opened(
 ) -> None:
     settings = {"image": image, "read_only": True, "tmpfs": {"/closed": FOLDER_OPTIONS}}
     assert output_of(engine, cluster, tmp_path, ("ls /closed && echo read", settings)) == "read"
+
+
+def test_a_folder_that_a_volume_names_gets_the_owner_of_the_image(
+    engine, cluster, image, tmp_path
+) -> None:
+    """As under Compose: root without capabilities could not write to the folder of a person."""
+    (device := tmp_path / "data").mkdir()
+    os.chown(device, 1000, 1000)
+    options = {"type": "none", "o": "bind", "device": str(device)}
+    volume = VolumeSpec(name="data", driver_opts=options)
+    mounts = (Mount(kind=MountKind.VOLUME, source="data", target="/of-root", volume=volume),)
+    task = "stat -c %u /of-root", {"mounts": mounts, "image": image}
+    assert output_of(engine, cluster, tmp_path, task) == "0"

@@ -97,7 +97,9 @@ class Creations:
                 held = {key: one for key, one in empty.items() if ours.may_hang_on <= {key}}
                 self._awaited[name] = ours = replace(ours, empty=await self._copies.unused(held))
                 self._save()
-                async with keeping_access(empty.values(), assignment.spec.container.user):
+                # The owner of a folder that the manifest names is not the work of a step.
+                own = (one for key, one in empty.items() if key not in ours.may_hang_on)
+                async with keeping_access(own, assignment.spec.container.user):
                     with self._noting_silence(name, ours):
                         identity = await self._request(assignment, body, name)
         finally:

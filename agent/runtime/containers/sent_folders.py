@@ -30,17 +30,18 @@ log = Logger("docker")
 
 
 async def open_sent_folders(engine: Engine, identity: str, container: ContainerSpec) -> None:
-    """Open them in the new container *identity*. Folders of volumes and binds stay as they are. A
-    failure is only logged: the program may run as root."""
+    """Open them in the new container *identity*. A failure is only logged: the program may run as
+    root."""
     mounts = [mount.target for mount in container.mounts]
-    sent = (PurePosixPath(at) for at, how in container.tmpfs.items() if how == FOLDER_OPTIONS)
-    for folder in sent:
-        if not any(map(folder.is_relative_to, mounts)):
-            try:
-                with suppress(docker.errors.NotFound):  # its start reports a removed container
-                    await engine.mount(_open, await engine.connect(), identity, folder)
-            except RuntimeFailure as failure:
-                log.warning("a sent folder may be closed", folder=folder, why=str(failure))
+    folders = {PurePosixPath(at): how for at, how in container.tmpfs.items()}
+    if any(folder.is_relative_to(mount) for folder in folders for mount in mounts):
+        return  # for each question, the engine would create the files of that tmpfs in the volume
+    for folder in (folder for folder, how in folders.items() if how == FOLDER_OPTIONS):
+        try:
+            with suppress(docker.errors.NotFound):  # its start reports a removed container
+                await engine.mount(_open, await engine.connect(), identity, folder)
+        except RuntimeFailure as failure:
+            log.warning("a sent folder may be closed", folder=folder, why=str(failure))
 
 
 def _open(api: docker.APIClient, identity: str, folder: PurePosixPath) -> None:
