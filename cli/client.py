@@ -203,7 +203,8 @@ class Client:
         project: Project = NAMED,
     ) -> AppliedRelease:
         """Create or update an app in one release, or do nothing if it already matches. *contents*
-        are those of its configs and secrets; contents from earlier releases may be left out."""
+        are those of its configs and secrets; contents from earlier releases may be left out. The
+        new default permissions of files, 0644 and 0755, count once a service changes otherwise."""
         with suppress(NotFound, InvalidInput):  # servers of the first release keep no reservations
             if held := (await self.describe(environment, spec.name, "app")).spec:
                 spec = with_held_defaults(spec, held, ())

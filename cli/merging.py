@@ -86,23 +86,25 @@ def with_held_defaults(
     new: AppSpec,
     old: AppSpec,
     reserving: Collection[str],
-    stated_modes: Collection[str] | None = None,
+    stated_modes: Collection[tuple[str, str]] = (),
 ) -> AppSpec:
     """*new*, in which services whose tasks stay keep the former defaults of their CPU reservation
     and of the permissions of their files. The new defaults would replace all these tasks.
 
-    *stated_modes* has the paths of files with explicit permissions; None: any file may have them.
+    *stated_modes* has the service and the path of each file with explicit permissions.
     """
     known = by_name(as_declared(old).services)
     stored = {one.name for one in new.secrets if one.external}
+    stated: dict[str, list[str]] = {}
+    for name, path in stated_modes:
+        stated.setdefault(name, []).append(path)
 
     def held(service: ServiceSpec) -> ServiceSpec:
         before = known.get(service.name)
         if before is None:
             return service
         kept = service if service.name in reserving else with_old_reservation(service, before)
-        if stated_modes is not None:
-            kept = with_old_modes(kept, before, stated_modes)
+        kept = with_old_modes(kept, before, stated.get(service.name, ()))
         task = _without_stored(kept, stored).task
         if before.task.healthcheck_times is None:  # these servers do not store them
             task = replace(task, healthcheck_times=None)

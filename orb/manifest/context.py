@@ -56,8 +56,8 @@ class Context:
     """Paths that some service binds and may write to."""
     reserving: dict[str, None] = field(default_factory=dict)
     """Services whose manifest reserves CPUs."""
-    stated_modes: dict[str, None] = field(default_factory=dict)
-    """The paths in containers of configs and secrets with a `mode`."""
+    stated_modes: dict[tuple[str, str], None] = field(default_factory=dict)
+    """The service and the path of each config and secret with a `mode`."""
     profiles: dict[str, tuple[str, ...]] = field(default_factory=dict)
     """The profiles by service."""
     unselected_links: dict[str, tuple[tuple[str, str], ...]] = field(default_factory=dict)

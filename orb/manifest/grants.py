@@ -92,8 +92,8 @@ def _refused(node: Node, table: Table, kept: Entries) -> bool:
     return any(key.support is Support.REFUSED for key in gone)
 
 
-def read_grants(entries: Entries, context: Context) -> list[tuple[Grant, Place]]:
-    """The configs and secrets of a service, with their places."""
+def read_grants(entries: Entries, context: Context, service: str = "") -> list[tuple[Grant, Place]]:
+    """The configs and secrets of a *service*, with their places."""
     found: list[tuple[Grant, Place]] = []
     for kind in FileKind:
         section = f"{kind.word}s"
@@ -102,7 +102,7 @@ def read_grants(entries: Entries, context: Context) -> list[tuple[Grant, Place]]
         found.extend(
             (grant, item.place)
             for item in context.values.items(entries[section].node, f"`{section}`")
-            if (grant := _grant(kind, item, context)) is not None
+            if (grant := _grant(kind, item, context, service)) is not None
         )
     return found
 
@@ -242,7 +242,7 @@ def _mode_of_file(status: os.stat_result) -> int:
     return GRANT_MODE | OWNER_WRITES | (status.st_mode & EXECUTABLE)
 
 
-def _grant(kind: FileKind, item: Node, context: Context) -> Grant | None:
+def _grant(kind: FileKind, item: Node, context: Context, service: str) -> Grant | None:
     values = context.values
     found: Entries = {}
     if isinstance(item, MapNode):
@@ -263,7 +263,7 @@ def _grant(kind: FileKind, item: Node, context: Context) -> Grant | None:
     mode = values.optional(found, "mode", values.permissions)
     target = target_of(kind, values.optional(found, "target", values.text) or name)
     if mode is not None:
-        context.stated_modes[target] = None
+        context.stated_modes[service, target] = None
     return Grant(
         kind=kind,
         name=name,

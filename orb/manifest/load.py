@@ -106,8 +106,8 @@ class Loaded:
     """For each unselected service, its linked services with their additional names."""
     why_partial: str = ""
     """Why the app may have services of other files; empty if nothing says so."""
-    stated_modes: tuple[str, ...] = ()
-    """The paths in containers of configs and secrets with a `mode`."""
+    stated_modes: tuple[tuple[str, str], ...] = ()
+    """The service and the path of each config and secret with a `mode`."""
 
     @property
     def remarks(self) -> tuple[Diagnostic, ...]:

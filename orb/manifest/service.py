@@ -227,7 +227,8 @@ def _parts(name: str, entries: Entries, context: Context) -> _Parts:
     elif ports:
         warn_of_ipv6(entries["ports"].node, context.problems)
     volumes = read_service_volumes(entries, context, name)
-    grants = sorted(volumes.beside(read_grants(entries, context)), key=lambda each: each[0].kind)
+    declared = read_grants(entries, context, name)
+    grants = sorted(volumes.beside(declared), key=lambda each: each[0].kind)
     for number, (_, place) in enumerate(grants):
         context.mark(place, "services", name, "files", number)
     files = tuple(grant for grant, _ in grants)

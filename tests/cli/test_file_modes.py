@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 
 from cli.apply_release import Seen, with_other_services
+from cli.merging import with_held_defaults
 from orb.spec import AppSpec
 from tests.cli.test_keeping import loaded
 
@@ -70,3 +71,14 @@ def test_an_unchanged_service_keeps_the_former_reservation_too(folder: Path) -> 
 )
 def test_a_changed_service_gets_the_new_permissions(folder: Path, before: str, after: str) -> None:
     assert modes(sent(folder, before, after)) == [0o644, 0o444, 0o644]
+
+
+def test_the_mode_of_another_service_for_the_same_path_is_no_change(folder: Path) -> None:
+    other = "services:\n  worker: {image: w, secrets: [{source: key, mode: '0400'}]}\n"
+    before, after = (one.replace("services:\n", other) for one in (manifest("0444"), manifest()))
+    assert sent(folder, before, after) == loaded(folder, before).app
+
+
+def test_programs_keep_the_former_default_too(folder: Path) -> None:
+    before = loaded(folder, manifest("0444")).app
+    assert with_held_defaults(loaded(folder, manifest()).app, before, ()) == before
