@@ -152,8 +152,19 @@ class Names:
             for network in self._networks(asker):
                 keys = self._containers.get((asker.environment, network, container[1]), ())
                 found += (("", self._table.routes[key]) for key in keys)
-        found = found or [*self._by_host_name(name, asker)]
+        found = found or [*self._by_host_name(name, asker), *self._as_in_swarm(name, asker)]
         return (each for each in found if self._share(asker, each[1]))
+
+    def _as_in_swarm(self, name: str, asker: ServiceKey) -> Iterator[tuple[str, Route]]:
+        """Find `shop_db` or `tasks.shop_db`, in the asking app or on a network that it shares."""
+        what = _TASKS if name.startswith(_TASKS) else ""
+        whole = name.removeprefix(what)
+        places = ((asker.environment, network, f"{whole}_") for network in self._networks(asker))
+        keys = [key for place in places for key in self._containers.get(place, ())]
+        own = ServiceKey(*asker.owner, whole.removeprefix(f"{asker.app}_"))
+        if own.service != whole and own in self._table.routes:
+            keys = [own]
+        return ((what, self._table.routes[key]) for key in keys)
 
     def _by_host_name(self, name: str, asker: ServiceKey) -> Iterator[tuple[str, Route]]:
         """Find a replica with data by its host name, which programs such as MongoDB tell their

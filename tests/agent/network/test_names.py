@@ -105,6 +105,10 @@ def addresses(name: str, asker: ServiceKey | None = None) -> tuple[str, ...] | C
         ("shop-web-1", SHOP, ("10.210.0.2",)),  # as Docker Compose names containers
         ("shop_web_2", SHOP, ("10.210.0.2",)),
         ("shop-web", SHOP, None),
+        ("shop_web", SHOP, ("10.210.0.2",)),  # as Swarm names services
+        ("shop_web", OTHER, None),
+        ("shop_none", SHOP, None),
+        ("shop_", SHOP, None),
         ("shop", SHOP, None),
         ("web.shop", OTHER, ("10.210.0.2",)),
         ("worker", SHOP, ("172.18.0.5", "172.18.0.6")),

@@ -24,6 +24,8 @@ TABLE = a_table(
         ("wiki-web-1", ("10.210.0.5",)),
         ("wiki-web-2", ("10.210.0.6",)),
         ("my-blog-web", None),
+        ("my-blog_web", ("10.210.0.3",)),  # as Swarm names services
+        ("my-blog_db", None),
         ("my-blog-db-1", None),
     ],
 )
