@@ -9,22 +9,35 @@ from controlplane.reconcilers.updated import watch_ms
 from controlplane.state.former_revisions import has_been_good, last_done
 from controlplane.state.last_tasks import ended_by_itself, has_succeeded, runs_once
 from controlplane.state.lost_work import is_awaited
+from controlplane.state.one_time_tasks import is_asked_for_health
 from controlplane.state.tables import Service, State, Task
-from orb.spec import RestartCondition
+from orb.data_folders import database_mounts
+from orb.spec import Condition, RestartCondition
 
 
 def ends_unlike_before(state: State, place: Place) -> bool:
     """Whether the newest revision of a server has ended with 0 within its monitoring period, where
     a good one has served without such an end. Not if others wait for it to complete."""
     service, last = place.service, place.last
-    if service.spec.restart.condition is not RestartCondition.ON_FAILURE or runs_once(service.spec):
+    if service.spec.restart.condition is not RestartCondition.ON_FAILURE:
         return False
     if last is None or last.revision != service.revision or place.count(service.revision):
         return False
     served_ms = last.since - (last.served_since or last.since)
     if not has_succeeded(last) or served_ms > max(watch_ms(service), PROVE_MS):
         return False
-    return _kept_running(state, place) and not is_awaited(state, service)
+    is_server = not runs_once(service.spec) or serves_without_port(state, service)
+    return is_server and _kept_running(state, place) and not is_awaited(state, service)
+
+
+def serves_without_port(state: State, service: Service) -> bool:
+    """Whether it looks like a server that only other services call, although its restart policy
+    suits work too. Stack files for Swarm give all services `on-failure`."""
+    spec = service.spec
+    if spec.is_job or spec.restart.ends_if_lost:
+        return False
+    is_checked = is_asked_for_health(spec.task) or is_awaited(state, service, Condition.HEALTHY)
+    return is_checked or bool(database_mounts(spec.task))
 
 
 def _kept_running(state: State, place: Place) -> bool:

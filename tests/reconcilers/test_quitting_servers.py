@@ -16,7 +16,7 @@ from controlplane.state.commands import (
     UndoRelease,
 )
 from orb.lifecycle import ReleaseStatus, TaskState
-from orb.spec import FailureAction, Port, RestartCondition, RestartPolicy, UpdateOrder
+from orb.spec import FailureAction, Healthcheck, Port, RestartCondition, RestartPolicy, UpdateOrder
 from orb.work import Report
 from tests.api.looks import a_look
 from tests.factories import a_service_key
@@ -254,3 +254,30 @@ def test_work_without_a_port_may_use_up_its_attempts_with_exit_code_0(lives_ms):
     toy.apply_app(work, server("api::1", "2"))
     toy.run(90, 10_000)
     assert toy.release() == (2, ReleaseStatus.DONE, "")
+
+
+def checked(version, **update):
+    """A server that only other services call."""
+    spec = web(version, ports=(), **update)
+    return replace(spec, task=replace(spec.task, healthcheck=Healthcheck(test=("CMD", "true"))))
+
+
+@pytest.mark.parametrize("order", UpdateOrder)
+def test_a_server_with_a_health_check_needs_no_port_for_its_rollback(order):
+    shop = Quitting().apply(checked("1", order=order)).apply(checked("quits", order=order))
+    shop.toy.run(700, 10_000)  # its old tasks were stopped at the deadline
+    assert (shop.toy.release()[:2], [*shop.ready().values()]) == (
+        (3, ReleaseStatus.DONE),
+        ["1"] * 2,
+    )
+
+
+@pytest.mark.parametrize(("seconds", "is_named"), [(60, False), (700, True)])
+def test_status_names_such_a_server_if_it_ends_after_a_long_time(seconds, is_named):
+    toy = Toy()
+    toy.apply_app(checked("1"))
+    toy.run(seconds, 10_000)
+    toy.behaviour = lambda task: Report(task=task.id, state=TaskState.STOPPED, exit_code=0)
+    toy.run(5)
+    problems = status_of(a_look(toy.state), Filter()).problems
+    assert any("2 of 2 ended with exit code 0" in one for one in problems) == is_named
