@@ -117,15 +117,16 @@ def _with_others(seen: Seen, spec: AppSpec, loaded: "Loaded", *, keep: bool) -> 
     if now is None or not (keep or loaded.unselected):
         return spec
     serving = running_services(now, seen.services)
+    # Also of those that are left out: the linked service would be replaced for a lost name.
+    links = sorted(each for some in loaded.unselected_links.values() for each in some)
 
     def with_services_of(app: AppSpec) -> AppSpec:
         whole = with_kept(spec, app, None if keep else loaded.unselected, serving)
-        links = (loaded.unselected_links.get(one.name, ()) for one in whole.services)
-        return with_linked_names(whole, now, sorted(each for some in links for each in some))
+        return with_linked_names(whole, now, links)
 
     whole = with_services_of(now)
-    running = (view.name for view in seen.services if view.running)
-    ended = set(finished_services(now, seen.services)).difference(running)
+    idle = (view for view in seen.services if not view.running)
+    ended = {view.name for view in idle if view.completed >= view.desired > 0}
     if tools := ended.intersection((loaded.whole or loaded).unselected):
         held = with_held_defaults(whole, now, loaded.reserving, loaded.stated_modes)
         again = repeated_tools(now, held, tools)

@@ -401,3 +401,23 @@ def test_the_link_of_a_tool_is_no_change_of_its_dependency(tmp_path: Path) -> No
     text = FOLLOWS.replace("depends_on: {db:", "links: ['db:store'], depends_on: {db:")
     before = loaded(tmp_path, text, "tools").app
     assert names_sent(before, loaded(tmp_path, text)) == ["db", "seed", "web", "wipe"]
+
+
+def test_a_service_keeps_the_name_that_a_tool_which_is_left_out_gave_it(tmp_path: Path) -> None:
+    """Else the database was replaced, and the tools that follow it ran again."""
+    follows = "depends_on: {web: {condition: service_started, restart: true}}"
+    smoke = f"  smoke: {{image: w, profiles: [tools], restart: 'no', links: ['db:d'], {follows}}}\n"
+    text = FOLLOWS.replace("  seed:\n", f"{smoke}  seed:\n")
+    before = loaded(tmp_path, text, "tools").app
+    after = loaded(tmp_path, text.replace("content: a", "content: b"))
+    seen = Seen(1, before, services=tuple(map(ended, ("seed", "smoke", "wipe"))))
+    whole = with_other_services(seen, after.app, after, keep=False)
+    assert whole.services[:2] == before.services[:2]
+    assert [one.name for one in whole.services] == ["db", "seed", "web", "wipe"]
+
+
+def test_a_service_that_waits_for_its_node_is_no_finished_tool(tmp_path: Path) -> None:
+    before = loaded(tmp_path, FOLLOWS, "tools").app
+    after = loaded(tmp_path, FOLLOWS.replace("db:1", "db:2"))
+    views = (a_service_view(name, desired=1, running=0, ready=0) for name in ("seed", "wipe"))
+    assert names_sent(before, after, *views) == ["db", "seed", "web", "wipe"]
