@@ -2,6 +2,7 @@
 background. `restart: on-failure` does not start it again, but it has not completed any work."""
 
 from dataclasses import replace
+from typing import Final
 
 from controlplane.reconcilers.replica_tasks import Place
 from controlplane.reconcilers.sweep import PROVE_MS
@@ -11,8 +12,10 @@ from controlplane.state.last_tasks import ended_by_itself, has_succeeded, runs_o
 from controlplane.state.lost_work import is_awaited
 from controlplane.state.one_time_tasks import is_asked_for_health
 from controlplane.state.tables import Service, State, Task
-from orb.data_folders import database_mounts
 from orb.spec import Condition, RestartCondition
+
+SERVED_MS: Final = 60_000
+"""How long a former version must have been healthy to show that a service without a port serves."""
 
 
 def ends_unlike_before(state: State, place: Place) -> bool:
@@ -26,7 +29,9 @@ def ends_unlike_before(state: State, place: Place) -> bool:
     served_ms = last.since - (last.served_since or last.since)
     if not has_succeeded(last) or served_ms > max(watch_ms(service), PROVE_MS):
         return False
-    is_server = not runs_once(service.spec) or serves_without_port(state, service)
+    is_server = not runs_once(service.spec) or (
+        serves_without_port(state, service) and _has_served_before(place, last)
+    )
     return is_server and _kept_running(state, place) and not is_awaited(state, service)
 
 
@@ -36,8 +41,17 @@ def serves_without_port(state: State, service: Service) -> bool:
     spec = service.spec
     if spec.is_job or spec.restart.ends_if_lost:
         return False
-    is_checked = is_asked_for_health(spec.task) or is_awaited(state, service, Condition.HEALTHY)
-    return is_checked or bool(database_mounts(spec.task))
+    return is_asked_for_health(spec.task) or is_awaited(state, service, Condition.HEALTHY)
+
+
+def _has_served_before(place: Place, last: Task) -> bool:
+    """Whether another revision was ready for long. Work may just have been interrupted."""
+    tasks = (*place.wanted, *place.stopping, *place.ended)
+    return any(
+        max(task.was_ready_ms, last.since - (task.ready_since or last.since)) >= SERVED_MS
+        for task in tasks
+        if task.revision != last.revision
+    )
 
 
 def _kept_running(state: State, place: Place) -> bool:

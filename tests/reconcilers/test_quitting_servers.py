@@ -264,7 +264,9 @@ def checked(version, **update):
 
 @pytest.mark.parametrize("order", UpdateOrder)
 def test_a_server_with_a_health_check_needs_no_port_for_its_rollback(order):
-    shop = Quitting().apply(checked("1", order=order)).apply(checked("quits", order=order))
+    shop = Quitting().apply(checked("1", order=order))
+    shop.toy.run(60, 10_000)
+    shop.apply(checked("quits", order=order))
     shop.toy.run(700, 10_000)  # its old tasks were stopped at the deadline
     assert (shop.toy.release()[:2], [*shop.ready().values()]) == (
         (3, ReleaseStatus.DONE),
@@ -281,3 +283,15 @@ def test_status_names_such_a_server_if_it_ends_after_a_long_time(seconds, is_nam
     toy.run(5)
     problems = status_of(a_look(toy.state), Filter()).problems
     assert any("2 of 2 ended with exit code 0" in one for one in problems) == is_named
+
+
+def test_checked_work_that_is_corrected_during_its_first_run_completes():
+    toy = Toy()
+    toy.apply_app(checked("1"))
+    toy.run(20)
+    done = {"state": TaskState.STOPPED, "exit_code": 0}
+    toy.behaviour = lambda task: Report(task=task.id, **done) if task.revision == 2 else None
+    toy.apply_app(checked("2"))
+    toy.run(30)
+    toy.run(900, 10_000)
+    assert toy.release() == (2, ReleaseStatus.DONE, "")
