@@ -161,9 +161,8 @@ class Names:
         whole = name.removeprefix(what)
         places = ((asker.environment, network, f"{whole}_") for network in self._networks(asker))
         keys = [key for place in places for key in self._containers.get(place, ())]
-        own = ServiceKey(*asker.owner, whole.removeprefix(f"{asker.app}_"))
-        if own.service != whole and own in self._table.routes:
-            keys = [own]
+        if (service := whole.removeprefix(f"{asker.app}_")) != whole:
+            keys = self._services.get((asker.environment, asker.app, service), keys)
         return ((what, self._table.routes[key]) for key in keys)
 
     def _by_host_name(self, name: str, asker: ServiceKey) -> Iterator[tuple[str, Route]]:

@@ -109,7 +109,7 @@ def put(state: State, stamp: Stamp, made: Release, spec: ServiceSpec, origin: Or
         )
         comes_back = running is not None or bool(origin.restores)
         is_known = comes_back and has_been_good(state, key, spec)
-        if not has_run or is_known or (origin.restores and _restores_good(state, key, spec)):
+        if not has_run or is_known or (origin.restores and _restores_good(state, made, spec)):
             # there is nothing to compare it with, or it was good before
             service = changed(service, rollout=replace(service.rollout, step=step_count(service)))
         indexes.put_service(state, service_addresses.settle(state, service, made.spec))
@@ -117,11 +117,12 @@ def put(state: State, stamp: Stamp, made: Release, spec: ServiceSpec, origin: Or
     _change_nodes(state, key, old, spec)
 
 
-def _restores_good(state: State, key: ServiceKey, spec: ServiceSpec) -> bool:
+def _restores_good(state: State, made: Release, spec: ServiceSpec) -> bool:
     """Whether it is the service of a good release as an undo or rollback restores it: with the
     current stored secrets, and maybe with other names for its files. Steps would keep the bad
     version serving."""
-    if state.rules < RESTORES_AT_ONCE_RULES or _serves_with_other_secret(state, key, spec.task):
+    key = ServiceKey(*made.app, spec.name)
+    if state.rules < RESTORES_AT_ONCE_RULES or _serves_with_other_secret(state, key, made):
         return False
     wanted = _without_file_names(spec.task)
     return any(
@@ -133,14 +134,14 @@ def _restores_good(state: State, key: ServiceKey, spec: ServiceSpec) -> bool:
     )
 
 
-def _serves_with_other_secret(state: State, key: ServiceKey, spec: TaskSpec) -> bool:
-    """Whether a secret of *spec* has not reached all replicas. It may be wrong, so it needs its
-    steps."""
-    new = {one.target: one.digest for one in spec.container.files if one.kind is FileKind.SECRET}
+def _serves_with_other_secret(state: State, key: ServiceKey, made: Release) -> bool:
+    """Whether a stored secret of the release has not reached all replicas. It may be wrong, so it
+    needs its steps."""
+    new = {(FileKind.SECRET, one.name): one.digest for one in made.spec.secrets if one.external}
     tasks = (task for one in state.replicas_in(key) for task in state.tasks_in(one.key))
     revisions = {task.revision for task in tasks if task.wanted and task.ready}
     files = (one for each in revisions for one in state.specs[key, each].container.files)
-    return any(new.get(one.target, one.digest) != one.digest for one in files)
+    return any(new.get((one.kind, one.name), one.digest) != one.digest for one in files)
 
 
 def _without_file_names(task: TaskSpec) -> TaskSpec:
