@@ -118,7 +118,8 @@ def _with_others(seen: Seen, spec: AppSpec, loaded: "Loaded", *, keep: bool) -> 
         return spec
     serving = running_services(now, seen.services)
     # Also of those that are left out: the linked service would be replaced for a lost name.
-    links = sorted(each for some in loaded.unselected_links.values() for each in some)
+    linked = (loaded.unselected_links.get(one.name, ()) for one in now.services)
+    links = sorted(each for some in linked for each in some)
 
     def with_services_of(app: AppSpec) -> AppSpec:
         whole = with_kept(spec, app, None if keep else loaded.unselected, serving)

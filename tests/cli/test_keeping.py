@@ -421,3 +421,18 @@ def test_a_service_that_waits_for_its_node_is_no_finished_tool(tmp_path: Path) -
     after = loaded(tmp_path, FOLLOWS.replace("db:1", "db:2"))
     views = (a_service_view(name, desired=1, running=0, ready=0) for name in ("seed", "wipe"))
     assert names_sent(before, after, *views) == ["db", "seed", "web", "wipe"]
+
+
+def test_the_link_of_a_tool_that_never_ran_keeps_no_name_on_its_former_service(
+    tmp_path: Path,
+) -> None:
+    text = """
+services:
+  dump: {image: w, profiles: [tools], links: ["old:database"]}
+  new: {image: db}
+  old: {image: db}
+  web: {image: w, links: ["TO:database"]}
+"""
+    before = loaded(tmp_path, text.replace("TO", "old")).app
+    after = loaded(tmp_path, text.replace("TO", "new"))
+    assert with_other_services(Seen(1, before), after.app, after, keep=False) == after.app
