@@ -136,8 +136,15 @@ def _restores_good(state: State, made: Release, spec: ServiceSpec) -> bool:
 
 def _serves_with_other_secret(state: State, key: ServiceKey, made: Release) -> bool:
     """Whether a stored secret of the release has not reached all replicas. It may be wrong, so it
-    needs its steps."""
-    new = {(FileKind.SECRET, one.name): one.digest for one in made.spec.secrets if one.external}
+    needs its steps. Other releases may have it under another key."""
+    stored = {one.stored_name: one.digest for one in made.spec.secrets if one.external}
+    specs = (*(one.spec for one in state.releases.get(key.owner, {}).values()), made.spec)
+    new = {
+        (FileKind.SECRET, one.name): stored[one.stored_name]
+        for spec in specs
+        for one in spec.secrets
+        if one.external and one.stored_name in stored
+    }
     tasks = (task for one in state.replicas_in(key) for task in state.tasks_in(one.key))
     revisions = {task.revision for task in tasks if task.wanted and task.ready}
     files = (one for each in revisions for one in state.specs[key, each].container.files)

@@ -100,3 +100,17 @@ def test_an_undo_does_not_spread_a_secret_that_awaits_its_approval(toy: Toy) -> 
     toy.run(120)
     status, tasks = running(toy)
     assert (status, tasks.count(("v1", digest_of(b"old")))) == (ReleaseStatus.ROLLING, 3)
+
+
+def test_an_undo_does_not_spread_a_secret_whose_key_has_changed(toy: Toy) -> None:
+    app = an_app_with_files(web("v2", replace(SECRET, name="key")), external=("key",))
+    secrets = tuple(replace(one, outside_name="pass") for one in app.secrets)
+    toy.do(ApplyApp(environment="default", spec=replace(app, secrets=secrets)))
+    toy.run(20)
+    approve(toy)
+    set_secret(toy, b"wrong")
+    toy.run(20)
+    toy.do(UndoRelease(app=SHOP, to=1))
+    toy.run(120)
+    status, tasks = running(toy)
+    assert (status, tasks.count(("v2", digest_of(b"old")))) == (ReleaseStatus.ROLLING, 3)
