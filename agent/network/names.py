@@ -162,7 +162,8 @@ class Names:
         places = ((asker.environment, network, f"{whole}_") for network in self._networks(asker))
         keys = [key for place in places for key in self._containers.get(place, ())]
         if (service := whole.removeprefix(f"{asker.app}_")) != whole:
-            keys = self._services.get((asker.environment, asker.app, service), keys)
+            own = self._services.get((asker.environment, asker.app, service), ())
+            keys = [key for key in own if self._is_called(key, service, asker)] or keys
         return ((what, self._table.routes[key]) for key in keys)
 
     def _by_host_name(self, name: str, asker: ServiceKey) -> Iterator[tuple[str, Route]]:

@@ -1,11 +1,15 @@
 """Names by which a container finds another app on a shared network."""
 
+from dataclasses import replace
+
 import pytest
 
 from agent.network.dns_packet import Kind, Question
 from agent.network.names import Names
 from orb.ids import ServiceKey
+from orb.routes import Alias
 from tests.agent.network.builders import a_route, a_table
+from tests.agent.network.test_names import question
 
 TABLE = a_table(
     a_route("nginx", app="edge", networks=["/proxy"]),
@@ -35,3 +39,15 @@ def test_the_name_that_compose_gives_a_container_leads_to_its_service(
     asked = Question(1, 0, name, Kind.A, b"")
     answer = Names(TABLE, lambda _: {}).answer(asked, ServiceKey("default", "edge", "nginx"))
     assert (answer and answer.addresses) == addresses
+
+
+def test_the_name_of_swarm_leads_to_no_alias_on_another_network() -> None:
+    other = a_route("other", place=5, networks=["front", "back"], names=["db"])
+    web = a_route("web", place=4, networks=["front"])
+    table = a_table(
+        a_route("db", place=3, networks=["front"]),
+        replace(other, aliases=(Alias(name="db", networks=("back",)),)),
+        web,
+    )
+    asked = question(f"{web.service.app}_db")
+    assert Names(table, lambda _: {}).answer(asked, web.service).addresses == ("10.210.0.3",)
