@@ -162,8 +162,20 @@ class Runner:
 
     async def _get_image(self) -> None:
         """Get the image from any source; the runtime decides whether it is usable."""
-        await self._tools.images.have(self._assignment, self._record.say)
-        await self._tools.runtime.prepare(self._assignment)
+        await self._get_image_of(self._assignment)
+        for filler in await self._tools.runtime.fillers(self._assignment):
+            replica = self._assignment.replica._replace(service=filler.service)
+            try:
+                await self._get_image_of(
+                    replace(self._assignment, replica=replica, spec=filler.spec)
+                )
+            except RuntimeFailure as failure:
+                failure.args = (f"its new volume needs the image of {filler.service}: {failure}",)
+                raise
+
+    async def _get_image_of(self, assignment: Assignment) -> None:
+        await self._tools.images.have(assignment, self._record.say)
+        await self._tools.runtime.prepare(assignment)
 
     def blocks(
         self, other: Assignment, shared: Sequence[str], own: Sequence[Self], seen: Running | None

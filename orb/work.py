@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from orb.data_folders import share_database
+from orb.fillers import Filler
 from orb.ids import Millis, NodeName, ReplicaKey, TaskId
 from orb.lifecycle import Desired, TaskState
 from orb.resources import Resources
@@ -71,6 +72,8 @@ class Assignment:
     """For a task with mounts: a missing path would use up one of a limited number of attempts."""
     database_on: str = ""
     """Another node that has the files of its database: it must not start on an empty folder."""
+    fillers: tuple[Filler, ...] = ()
+    """Other services whose images may fill its new volumes before it starts, in this order."""
 
     def may_make(self, path: str) -> bool:
         """Whether the servers let this node create the bound path."""

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple, Protocol
 
 from orb.container import Hook
+from orb.fillers import Filler
 from orb.ids import Millis, ReplicaKey, TaskId
 from orb.images import Login
 from orb.spec import Healthcheck
@@ -266,6 +267,10 @@ class Runtime(Protocol):
 
     async def prepare(self, assignment: Assignment) -> None:
         """Prepare the image, volumes and networks. Raises RuntimeFailure."""
+        ...
+
+    async def fillers(self, assignment: Assignment, /) -> Sequence[Filler]:
+        """Those of its fillers whose images its start needs. Raises RuntimeFailure."""
         ...
 
     async def start(self, assignment: Assignment) -> Running:

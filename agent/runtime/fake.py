@@ -18,6 +18,7 @@ from agent.lifecycle import EXIT_KILLED, EXIT_SIGNAL_BASE
 from agent.runtime.base import LogFile, OutputLine, Running, RuntimeFailure
 from orb.clock import Clock
 from orb.container import Hook
+from orb.fillers import Filler
 from orb.ids import Millis, TaskId
 from orb.work import Assignment, BoundPort
 
@@ -140,6 +141,10 @@ class FakeRuntime:
             raise RuntimeFailure(
                 f"the image {assignment.spec.container.image} does not exist", image_missing=True
             )
+
+    async def fillers(self, _: Assignment, /) -> Sequence[Filler]:
+        """None: it has no volumes."""
+        return ()
 
     async def start(self, assignment: Assignment) -> Running:
         """Simulate the start, or take over the existing task."""

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 
 from controlplane.dispatcher.paths_to_make import PathsToMake
 from controlplane.routing.awaited_ports import NO_PORT, Awaited, awaited_by
-from controlplane.state import borrowed_folders, environments, replicas, sole_writers
+from controlplane.state import borrowed_folders, environments, fillers, replicas, sole_writers
 from controlplane.state.tables import State, Task
 from orb.ids import Millis, NodeName, ServiceKey, TaskId
 from orb.lifecycle import Desired, TaskState
@@ -129,6 +129,7 @@ def assignment(state: State, task_id: TaskId, desired: Desired) -> Assignment:
         ingress_answers=awaited.answers,
         has_few_attempts=bool(spec.container.mounts) and replicas.has_few_attempts(state, task),
         database_on=sole_writers.database_node(state, task) or "",
+        fillers=fillers.of_assignment(state, task),
     )
 
 

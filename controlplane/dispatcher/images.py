@@ -16,7 +16,8 @@ from controlplane.dispatcher.image_questions import ImageNeeds, Questions
 from controlplane.dispatcher.image_transfers import SourceFailed, Told, transfer
 from controlplane.dispatcher.registries import Refusal, Registries
 from controlplane.dispatcher.relays import Relays, Tell
-from controlplane.state.tables import State
+from controlplane.state import fillers
+from controlplane.state.tables import State, Task
 from orb.clock import Clock
 from orb.errors import OrbError, Unavailable
 from orb.ids import NodeName, ReplicaKey, TaskId
@@ -75,6 +76,14 @@ class _Need:
         """Note how much the node has; more than ever before is progress."""
         if size_bytes > self.received_bytes:
             self.received_bytes, self.failing_s = size_bytes, None
+
+
+def _name_for(state: State, task: Task, pin: str) -> str:
+    """The name of that image if the task runs it, or if it fills its volumes; else empty."""
+    container = state.spec_of(task).container
+    if container.image_digest == pin:
+        return container.image
+    return next((one.image for one in fillers.possible(state, task) if one.image_digest == pin), "")
 
 
 class _Room:
@@ -267,12 +276,14 @@ class Images:
         task = self._state.tasks.get(TaskId(need.task))
         if task is None or task.node != node or task.desired is not Desired.RUN:
             return
-        container = self._state.spec_of(task).container
-        key = need.pin, node
-        if not need.pin or container.image_digest != need.pin:
+        key, image = (need.pin, node), _name_for(self._state, task, need.pin)
+        if not need.pin or key in self._needs:
             return
-        if key not in self._needs and len(self._needs) < NEEDS_MAX:
-            self._needs[key] = _Need(container.image)
+        if not image and self._state.spec_of(task).local_volumes:
+            why = "a later release has replaced it"  # the next task is told the new one
+            self._say(node, pb.ServerMessage(no_image=pb.NoImage(pin=need.pin, why=why)))
+        elif image and len(self._needs) < NEEDS_MAX:
+            self._needs[key] = _Need(image)
             self._wake.set()
 
     def _begin(self, group: asyncio.TaskGroup) -> None:

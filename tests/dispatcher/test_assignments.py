@@ -16,6 +16,7 @@ from controlplane.dispatcher.messages import encoded
 from controlplane.state.apply import apply
 from controlplane.state.commands import Entry, ReportTasks
 from controlplane.state.tables import RULES
+from orb.fillers import Filler
 from orb.ids import Millis, NodeName, ReplicaKey, TaskId
 from orb.lifecycle import Desired, TaskState
 from orb.spec import Mount, MountKind, RestartCondition, RestartPolicy
@@ -214,6 +215,7 @@ def test_a_node_is_told_all_of_an_assignment() -> None:
         ingress_answers=True,
         has_few_attempts=True,
         database_on="n2",
+        fillers=(Filler(service="db", image="db:1", folders={"data": "/data"}),),
     )
     message = encoded(record, to_message(spec, types_pb2.TaskSpec))
 

@@ -61,28 +61,35 @@ class Creations:
     def __init__(self, engine: Engine, owner: Owner, images: Images, book: Path | None) -> None:
         self._engine, self._owner, self._images = engine, owner, images
         self._file = book and book.with_name(FILE)
-        self._copies = PartialCopies(engine, book and book.absolute().with_name(NOTES))
+        self.copies = PartialCopies(engine, book and book.absolute().with_name(NOTES))
         self._awaited: dict[str, _Creation] = {}
         """By the name of the container."""
         self._unanswered = _read(self._file)
         self._asking: dict[str, asyncio.Lock] = {}
         """The question about a container takes its name for a moment."""
 
-    async def refuse_repetition(self, assignment: Assignment) -> None:
-        """Raise RuntimeFailure while the engine works on an earlier attempt of this task."""
-        name = self._owner.container(assignment.replica, assignment.task)
+    async def refuse_repetition(self, assignment: Assignment, name: str = "") -> None:
+        """Raise RuntimeFailure while the engine works on an earlier attempt of this task, or on its
+        container of that *name*."""
+        name = name or self._owner.container(assignment.replica, assignment.task)
         await self._forget_if_over(name, assignment)
         if name in self._unanswered:
             raise _waiting(name)
 
     async def create(
-        self, assignment: Assignment, body: Mapping[str, object], volumes: OwnVolumes
+        self,
+        assignment: Assignment,
+        body: Mapping[str, object],
+        volumes: OwnVolumes,
+        name: str = "",
     ) -> str:
-        """Create the container of a task, and return its ID. Raises RuntimeFailure."""
-        name = self._owner.container(assignment.replica, assignment.task)
+        """Create the container of a task, or one of that *name* for it, and return its ID. Raises
+        RuntimeFailure."""
+        usual = self._owner.container(assignment.replica, assignment.task)
         former = self._owner.former_container(assignment.replica, assignment.task)
-        if former != name and await self._is_under_way(former, assignment):
+        if former != usual and await self._is_under_way(former, assignment):
             raise _waiting(former)  # only its name keeps a task from getting two containers
+        name = name or usual
         ours = _creation_of(assignment, volumes)
         if ours.fills:
             await self._reach_paths(assignment, body)
@@ -93,9 +100,9 @@ class Creations:
                 raise _waiting(other)
         self._awaited[name] = ours
         try:
-            async with self._copies.guard(assignment.spec.container.mounts, volumes) as empty:
+            async with self.copies.guard(assignment.spec.container.mounts, volumes) as empty:
                 held = {key: one for key, one in empty.items() if ours.may_hang_on <= {key}}
-                self._awaited[name] = ours = replace(ours, empty=await self._copies.unused(held))
+                self._awaited[name] = ours = replace(ours, empty=await self.copies.unused(held))
                 self._save()
                 # The owner of a folder that the manifest names is not the work of a step.
                 own = (one for key, one in empty.items() if key not in ours.may_hang_on)
@@ -164,7 +171,7 @@ class Creations:
                 return
             creation = self._unanswered.get(name)
             if creation and (found is None or is_unfinished(found)):
-                await self._copies.note_filled(creation.empty)
+                await self.copies.note_filled(creation.empty)
             self._unanswered.pop(name, None)
             del self._asking[name]
             self._save()

@@ -63,6 +63,11 @@ class PartialCopies:
             if await self._is_used(name, status=["created", "running", "paused"]) is False
         }
 
+    async def has_files(self, mount: Mount, name: str) -> bool | None:
+        """Whether the volume of that *name* has files; None: unknown. Raises RuntimeFailure."""
+        folder = await self._folder(mount, name)
+        return None if folder is None else await _has_files(folder)
+
     async def _is_used(self, name: str, **filters: list[str]) -> bool | None:
         """Whether a container runs on the volume: the new files may be its data. None: unknown."""
         with suppress(RuntimeFailure):

@@ -40,6 +40,7 @@ from agent.runtime.containers.lost_networks import with_losses
 from agent.runtime.containers.missed_ends import MissedEnds
 from agent.runtime.containers.mounts import check_paths, may_need_server, only_found, with_files
 from agent.runtime.containers.networks import Networks
+from agent.runtime.containers.new_volumes import NewVolumes
 from agent.runtime.containers.observed import running_as_listed, seen_of
 from agent.runtime.containers.open_ports import Openings
 from agent.runtime.containers.other_firewalls import OtherFirewalls
@@ -66,6 +67,7 @@ from agent.runtime.names import Resolving, no_resolver
 from agent.runtime.surroundings import Surroundings
 from agent.runtime.task_files import Places
 from orb.container import Hook
+from orb.fillers import Filler
 from orb.ids import Millis, TaskId
 from orb.work import Assignment
 
@@ -103,6 +105,7 @@ class DockerRuntime:
         book = places.volumes if places else None
         self._volumes, self._copies = Volumes(self._engine, owner, book), OutdatedCopies()
         self._creations = Creations(self._engine, owner, self._images, book)
+        self._new = NewVolumes(self._engine, owner, self._images, self._creations)
         self._turns = VolumeTurns(owner)
         self._reach, self._writers = HiddenReach(), OtherWriters(self._engine, owner, self._images)
         self._postgres, self._conflicts = PostgresFolders(self._engine), PostgresConflicts()
@@ -138,6 +141,10 @@ class DockerRuntime:
         """Pull the image if necessary. Raises RuntimeFailure."""
         key = assignment.replica
         await self._images.have(assignment.spec, key.environment, f"{key.app}_{key.service}")
+
+    async def fillers(self, assignment: Assignment) -> Sequence[Filler]:
+        """Those of its fillers whose volumes are new here. Raises RuntimeFailure."""
+        return await self._new.needed(assignment, self._volumes.of(assignment.replica.owner.owner))
 
     async def start(self, assignment: Assignment) -> Running:
         """Create and start the container, or take over the existing one."""
@@ -215,6 +222,8 @@ class DockerRuntime:
             await self._volumes.rescue(found)
             await self._removals.remove(found["Id"], found["State"])
             await self._networks.remove([one["NetworkID"] for one in networks_of(found).values()])
+        else:
+            await self._new.remove_left(task)
         await self._networks.forget(task)
         self._containers.forget(task)
 
@@ -283,29 +292,20 @@ class DockerRuntime:
         hook: Hook | None = None,
     ) -> Terminal:
         """Run a command in the container, with the settings of *hook*."""
-        identity = await self._running(task)
+        identity = await self._containers.running(task)
         start = Relayed.start(self._engine, identity, command, tty=tty, stdin=stdin, hook=hook)
         try:
             return await start
         except RuntimeFailure as failure:
             if failure.status == HTTPStatus.CONFLICT:  # it has ended, or was paused, meanwhile
-                await self._running(task)
+                await self._containers.running(task)
                 raise RuntimeFailure("the container does not run") from failure
             raise
 
     async def first_process(self, task: TaskId) -> tuple[int, str]:
         """The first process of the container, and the container ID."""
-        running = await self._inspect(await self._running(task), task)
+        running = await self._inspect(await self._containers.running(task), task)
         return running.pid, running.container_id
-
-    async def _running(self, task: TaskId) -> str:
-        found = await self._containers.find(task)
-        if found and found["State"] == "paused":
-            how = f"`docker unpause {found['Id'][:12]}` on its node continues it"
-            raise RuntimeFailure(f"the container is paused: {how}")
-        if found is None or found["State"] != "running":
-            raise RuntimeFailure("the container does not run")
-        return str(found["Id"])
 
     async def probe(
         self, task: TaskId, test: Sequence[str], timeout_ms: Millis
@@ -357,6 +357,7 @@ class DockerRuntime:
         body = with_joined(by_engine(body) if self._openings else body, container, joined)
         body = await in_slice(self._engine, body)
         body = {**body, "Image": await self._images.name_of(container)}
+        await self._new.fill(assignment, names)
         identity = await self._creations.create(assignment, adjust(body), names)
         self._containers.know(assignment.task, identity)
         return identity

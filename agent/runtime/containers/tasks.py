@@ -78,6 +78,16 @@ class TaskContainers:
         chosen, _ = await self._sorted(await self._listed(f"{LABEL_TASK}={task}"))
         return chosen.get(task)
 
+    async def running(self, task: TaskId) -> str:
+        """The ID of its container. Raises RuntimeFailure, also if that does not run."""
+        found = await self.find(task)
+        if found and found["State"] == "paused":
+            how = f"`docker unpause {found['Id'][:12]}` on its node continues it"
+            raise RuntimeFailure(f"the container is paused: {how}")
+        if found is None or found["State"] != "running":
+            raise RuntimeFailure("the container does not run")
+        return str(found["Id"])
+
     async def listed(self) -> Mapping[TaskId, Mapping[str, Any]]:
         """The container of each task. Raises RuntimeFailure."""
         return (await self._sorted(await self._listed()))[0]

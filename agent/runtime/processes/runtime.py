@@ -6,7 +6,6 @@ the ports and paths (`PORT`, `ORB_PORT_8080`, `ORB_VOLUME_DATA`, `ORB_MOUNT_DATA
 """
 
 import asyncio
-import contextlib
 import json
 import os
 import signal as signals
@@ -31,7 +30,7 @@ from agent.runtime.connections import has_connections, why_unconnected
 from agent.runtime.names import NO_ADDRESSES, Addresses
 from agent.runtime.placeholders import with_placeholders
 from agent.runtime.probe_answers import cause_in
-from agent.runtime.processes import entering, supervisor
+from agent.runtime.processes import descriptors, entering, supervisor
 from agent.runtime.processes import plan as process_plan
 from agent.runtime.processes.folder import OUTPUT, Folder, Spares, folders, read_lines
 from agent.runtime.processes.former_addresses import trouble_of
@@ -39,8 +38,8 @@ from agent.runtime.processes.plan import Place
 from agent.runtime.processes.terminal import run_in_terminal, run_piped
 from agent.runtime.task_files import Places
 from orb.container import Hook
+from orb.fillers import Filler
 from orb.ids import Millis, TaskId
-from orb.system_calls import pidfd_send_signal
 from orb.work import Assignment
 
 START_SECONDS: Final = 20.0
@@ -104,6 +103,10 @@ class ProcessRuntime:
         await self._try_mounts(assignment)
         process_plan.check(with_placeholders(assignment, self._node), self._place)
 
+    async def fillers(self, _: Assignment, /) -> Sequence[Filler]:
+        """None: processes have no images."""
+        return ()
+
     async def start(self, assignment: Assignment) -> Running:
         """Start the task, or take over the existing one. Raises RuntimeFailure."""
         folder = self._folder(assignment.task)
@@ -135,18 +138,18 @@ class ProcessRuntime:
             signal = signal or (plan.stop_signal if plan else "SIGTERM")
             number = process_plan.signal_number(signal)
             if number == signals.SIGKILL:  # it would end only the supervisor
-                _send(descriptor, supervisor.KILL_SIGNAL)
+                descriptors.send(descriptor, supervisor.KILL_SIGNAL)
             elif number in supervisor.FORWARDED - {supervisor.KILL_SIGNAL}:
-                _send(descriptor, number)
+                descriptors.send(descriptor, number)
             else:
                 folder.signal_command(number)
-            if await _ends(descriptor, grace_ms / 1000):
+            if await descriptors.ends(descriptor, grace_ms / 1000):
                 return
-            _send(descriptor, supervisor.KILL_SIGNAL)
-            if await _ends(descriptor, KILL_SECONDS):
+            descriptors.send(descriptor, supervisor.KILL_SIGNAL)
+            if await descriptors.ends(descriptor, KILL_SECONDS):
                 return
-            _send(descriptor, signals.SIGKILL)
-            await _ends(descriptor, KILL_SECONDS)
+            descriptors.send(descriptor, signals.SIGKILL)
+            await descriptors.ends(descriptor, KILL_SECONDS)
             folder.kill_leftovers()
         finally:
             os.close(descriptor)
@@ -374,25 +377,3 @@ class ProcessRuntime:
             return False, f"no answer within {seconds:g} s"
         cause = cause_in(answer.decode(errors="replace"))
         return code == 0, cause or f"its health check exits with {code}"
-
-
-def _send(descriptor: int, number: int) -> None:
-    with contextlib.suppress(ProcessLookupError):
-        pidfd_send_signal(descriptor, number)
-
-
-async def _ends(descriptor: int, seconds: float) -> bool:
-    """Wait for the end of a process, up to a time limit. Returns whether it ended."""
-    loop = asyncio.get_running_loop()
-    ended = asyncio.Event()
-    mine = os.dup(descriptor)
-    loop.add_reader(mine, ended.set)
-    try:
-        async with asyncio.timeout(seconds):
-            await ended.wait()
-    except TimeoutError:
-        return False
-    finally:
-        loop.remove_reader(mine)
-        os.close(mine)
-    return True
