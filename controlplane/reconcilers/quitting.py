@@ -12,6 +12,8 @@ from controlplane.state.last_tasks import ended_by_itself, has_succeeded, runs_o
 from controlplane.state.lost_work import is_awaited
 from controlplane.state.one_time_tasks import is_asked_for_health
 from controlplane.state.tables import Service, State, Task
+from orb.ids import Millis
+from orb.lifecycle import TaskState
 from orb.spec import Condition, RestartCondition
 
 SERVED_MS: Final = 60_000
@@ -47,11 +49,15 @@ def serves_without_port(state: State, service: Service) -> bool:
 def _has_served_before(place: Place, last: Task) -> bool:
     """Whether another revision was ready for long. Work may just have been interrupted."""
     tasks = (*place.wanted, *place.stopping, *place.ended)
-    return any(
-        max(task.was_ready_ms, last.since - (task.ready_since or last.since)) >= SERVED_MS
-        for task in tasks
-        if task.revision != last.revision
-    )
+    others = (task for task in tasks if task.revision != last.revision)
+    return any(_ready_ms(task, last.since) >= SERVED_MS for task in others)
+
+
+def _ready_ms(task: Task, now: Millis) -> int:
+    """The longest time for which it was ready. A lost task has no record of its last time."""
+    if task.state is TaskState.LOST and task.served_since and not task.unready_since:
+        return task.since - task.served_since
+    return max(task.was_ready_ms, now - (task.ready_since or now))
 
 
 def _kept_running(state: State, place: Place) -> bool:

@@ -9,6 +9,7 @@ from controlplane.api.status import status as status_of
 from controlplane.reconcilers.health import Health, health_of
 from controlplane.reconcilers.next_steps import what_next
 from controlplane.state.commands import (
+    LoseTasks,
     ReportTasks,
     RestartServices,
     Steering,
@@ -295,3 +296,17 @@ def test_checked_work_that_is_corrected_during_its_first_run_completes():
     toy.run(30)
     toy.run(900, 10_000)
     assert toy.release() == (2, ReleaseStatus.DONE, "")
+
+
+def test_a_server_without_a_port_is_rolled_back_also_just_after_its_nodes_were_lost():
+    shop = Quitting().apply(checked("1"))
+    shop.toy.run(120, 10_000)
+    wanted = [task.id for task in shop.toy.state.tasks.values() if task.wanted]
+    shop.toy.do(LoseTasks(tasks=tuple(wanted), reason="its node is down"))
+    shop.toy.run(5)
+    shop.apply(checked("quits"))
+    shop.toy.run(700, 10_000)
+    assert (shop.toy.release()[:2], [*shop.ready().values()]) == (
+        (3, ReleaseStatus.DONE),
+        ["1", "1"],
+    )
