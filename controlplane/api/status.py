@@ -34,7 +34,9 @@ from controlplane.reconcilers.silent_nodes import DOWN_AFTER_MS
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.forgotten import how_to_return
 from controlplane.state.former_revisions import is_outgoing
+from controlplane.state.last_tasks import has_worked
 from controlplane.state.node_names import why_refused
+from controlplane.state.tables import Replica, Service
 from orb.cluster import ServerView, ServiceView, StatusView
 from orb.ids import AppKey, Millis, ServiceKey
 from orb.lifecycle import Availability, NodeStatus, ReleaseStatus, TaskState
@@ -225,12 +227,19 @@ def _fails_repeatedly(look: Look, view: ServiceView) -> str:
         if not service.spec.is_global and replica.key.number > service.spec.replicas:
             continue  # it was scaled down; only its history is kept
         times = sum(look.now - at <= DEATHS_MS for at in replica.failures)
-        if times >= DEATHS_MIN:
+        if times >= DEATHS_MIN and not _only_works(look, service, replica):
             ended = [t for t in look.state.tasks_in(replica.key) if t.state is TaskState.FAILED]
             why = f": {ended[-1].message}" if ended and ended[-1].message else ""
             minutes = DEATHS_MS // 60_000
             return f"{replica.key.name} failed {times} times in the last {minutes} minutes{why}"
     return ""
+
+
+def _only_works(look: Look, service: Service, replica: Replica) -> bool:
+    """Whether it is a worker whose last tasks have all ended after their work."""
+    ended = [task for task in look.state.tasks_in(replica.key) if task.since in replica.failures]
+    is_server = service.spec.task.ports or service.spec.ingress
+    return bool(ended) and not is_server and all(map(has_worked, ended))
 
 
 def _of_refused_agents(look: Look) -> Iterator[str]:

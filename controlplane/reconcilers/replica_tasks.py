@@ -16,6 +16,7 @@ from controlplane.state.last_tasks import (
     by_end,
     ended_by_itself,
     has_succeeded,
+    has_worked,
     is_final,
     is_good_end,
     is_periodic,
@@ -210,7 +211,7 @@ def next_try_at(place: Place) -> Millis:
     if last is None or last.revision != place.revision or not ended_by_itself(last):
         return Millis(0)
     doublings = min(max(0, failures_of(place) - 1), BACKOFF_DOUBLINGS_MAX)
-    wait = policy.delay_ms << doublings
+    wait = policy.delay_ms if has_worked(last) else policy.delay_ms << doublings
     if place.stays_at and has_only_asked(place, last):  # too few tasks are kept to count these
         wait = max(wait, last.since - _same(place)[0].since)
     return Millis(last.since + min(wait, max(policy.delay_max_ms, policy.delay_ms)))

@@ -20,6 +20,8 @@ from orb.spec import RestartCondition, ServiceSpec
 
 PERIOD_MS_MIN: Final = 5 * 60_000
 """A restart delay of this length is a schedule. Workers have shorter ones, and must not end."""
+WORKED_MS: Final = 10_000
+"""A task that succeeds after this long is in no crash loop, as for the Docker Engine."""
 PERIODIC_RULES: Final = 3
 """Since these rules, a successful run of a periodic task is no failure."""
 
@@ -149,6 +151,11 @@ def has_completed_work(spec: ServiceSpec, task: Task) -> bool:
 def is_success(spec: ServiceSpec, task: Task) -> bool:
     """Whether the task has completed its work, or one run of a periodic task."""
     return has_succeeded(task) and (is_meant_to_end(spec, task) or is_periodic(spec))
+
+
+def has_worked(task: Task) -> bool:
+    """Whether it served for a while and then succeeded, like a worker with a limit of jobs."""
+    return has_succeeded(task) and task.since - (task.served_since or task.since) >= WORKED_MS
 
 
 def is_periodic(spec: ServiceSpec) -> bool:

@@ -90,7 +90,11 @@ PREFERENCE: Final[Table] = table(
 )
 RESTART_POLICY: Final[Table] = table(
     honoured("condition", "`none`, `on-failure` or `any`"),
-    honoured("delay", "the wait before a replacement; doubles up to one minute; default 1s"),
+    honoured(
+        "delay",
+        "the wait before a replacement; doubles up to one minute, except after 10 s of work "
+        "and exit code 0; default 1s",
+    ),
     honoured(
         "max_attempts",
         "the maximum number of attempts within `window`. Attempts without the image count, but "

@@ -4,8 +4,9 @@ from dataclasses import dataclass, field, replace
 
 import pytest
 
-from controlplane.api.look import Look
+from controlplane.api.look import Filter, Look
 from controlplane.api.services import service_view
+from controlplane.api.status import status
 from controlplane.reconcilers.health import Health, health_of
 from controlplane.reconcilers.next_steps import next_step
 from controlplane.state.tables import Task
@@ -14,7 +15,7 @@ from orb.lifecycle import Availability, ReleaseStatus, TaskState
 from orb.spec import Healthcheck, Mode, Port, RestartPolicy, ServiceSpec
 from orb.work import Report
 from tests.api.looks import a_look
-from tests.factories import a_service_key, a_service_spec
+from tests.factories import a_service_key, a_service_spec, a_task_spec
 from tests.reconcilers.settling import Toy, failed
 
 HOUR_S = 3_600
@@ -123,3 +124,32 @@ def test_one_that_has_used_up_its_attempts_is_not_shown_as_ready() -> None:
 def test_its_successful_runs_do_not_count_as_failures() -> None:
     toy = released(periodic("v1", 300))
     assert [one.failures for one in toy.state.replicas.values()] == [()] * 3
+
+
+def worker(image: str, lasts_s: int, **changes: object) -> Runs:
+    """Ten minutes of a service with the usual restart policy."""
+    toy = Runs(lasts_s=lasts_s)
+    toy.apply_app(replace(a_service_spec(image=image, replicas=1), **changes))
+    toy.run(600, 1_000)
+    return toy
+
+
+@pytest.mark.parametrize(
+    ("image", "lasts_s", "runs"), [("v1", 40, 14), ("bad", 40, 9), ("v1", 2, 15)]
+)
+def test_only_a_worker_that_fails_or_ends_at_once_waits_longer_each_time(image, lasts_s, runs):
+    assert len(worker(image, lasts_s).ended) == runs
+
+
+@pytest.mark.parametrize(
+    ("image", "ports", "is_problem"),
+    [("v1", (), False), ("bad", (), True), ("v1", (Port(target=80),), True)],
+)
+def test_a_worker_that_ends_after_its_jobs_is_no_problem(image, ports, is_problem):
+    toy = worker(image, 20, task=a_task_spec(image=image, ports=ports))
+    while not any(task.ready for task in toy.state.tasks.values()):
+        toy.run(1, 1_000)
+    assert (
+        any("times in the last" in one for one in status(toy.look(), Filter()).problems)
+        is is_problem
+    )
