@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final, TypeVar, cast
 
 from cli.apply_arguments import without_missing_dependencies
 from cli.attached_files import with_known_names
-from cli.finished_tools import repeated_tools
+from cli.finished_tools import repeated_tools, run_again
 from cli.formatting import duration
 from cli.kept_services import finished_services, running_services, with_kept, with_linked_names
 from cli.merging import clashes, merged, touched, with_held_defaults
@@ -277,11 +277,16 @@ def _merged_request(
             f"another release was made meanwhile: {what}, and both change {', '.join(both)}",
             remedy=_remedy(app),
         ) from None
+    whole = merged(seen.spec, mine, now.spec, request.reserving)
+    unplanned = run_again(now.spec, whole) - run_again(seen.spec, mine)
+    if tools := sorted(unplanned.intersection(finished_services(now.spec, now.services))):
+        raise Conflict(
+            f"another release was made meanwhile: this one would now run {', '.join(tools)} again",
+            remedy="plan and apply again",
+        ) from None
     changed = pb.ApplyRequest()
     changed.CopyFrom(request)
-    changed.spec.CopyFrom(
-        to_message(merged(seen.spec, mine, now.spec, request.reserving), types_pb2.AppSpec)
-    )
+    changed.spec.CopyFrom(to_message(whole, types_pb2.AppSpec))
     changed.expected_release = now.release
     return changed
 

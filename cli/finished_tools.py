@@ -20,6 +20,12 @@ def repeated_tools(now: AppSpec, spec: AppSpec, tools: Collection[str]) -> set[s
     return {name for name in free if not again.isdisjoint(needed_by([name], services))}
 
 
+def run_again(now: AppSpec, spec: AppSpec) -> set[str]:
+    """The services that get new tasks if *spec* replaces *now*, also without a change."""
+    changed = _changed(now, spec)
+    return (changed | followers(spec.services, changed)).intersection(by_name(now.services))
+
+
 def _changed(now: AppSpec, spec: AppSpec) -> set[str]:
     """The services whose tasks change. Only the servers know the content of external secrets."""
     before = by_name(as_declared(now).services)

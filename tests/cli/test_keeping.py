@@ -1,18 +1,21 @@
 """Services that no enabled profile selects, or that the manifest does not name any more."""
 
+from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from cli.apply_arguments import selected
-from cli.apply_release import Seen, with_other_services
+from cli.apply_release import Seen, _merged_request, with_other_services
 from cli.kept_services import with_kept
 from orb.cluster import ServiceView
 from orb.contents import FileKind, digest_of
+from orb.errors import Conflict
 from orb.manifest import Loaded, load
 from orb.spec import AppSpec
 from orb.v1 import types_pb2
+from orb.v1.control_pb2 import ApplyRequest
 from orb.validate import check
 from orb.wire import to_message
 from tests.cli.conftest import Orbctl
@@ -436,3 +439,17 @@ services:
     before = loaded(tmp_path, text.replace("TO", "old")).app
     after = loaded(tmp_path, text.replace("TO", "new"))
     assert with_other_services(Seen(1, before), after.app, after, keep=False) == after.app
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "is_refused"), [("db:1", "db:2", True), ("content: a", "content: b", False)]
+)
+def test_a_saved_plan_does_not_run_a_tool_again_that_was_added_after_it(
+    home: Path, old: str, new: str, *, is_refused: bool
+) -> None:
+    base, mine = (loaded(home, text).app for text in (FOLLOWS, FOLLOWS.replace(old, new)))
+    now = Seen(2, loaded(home, FOLLOWS, "tools").app, (ended("wipe"), ended("seed")))
+    request = ApplyRequest(spec=to_message(mine, types_pb2.AppSpec), expected_release=1)
+    refusal = pytest.raises(Conflict, match="this one would now run wipe again")
+    with refusal if is_refused else nullcontext():
+        assert _merged_request(request, Seen(1, base), now, Conflict("old")).expected_release == 2
