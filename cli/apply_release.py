@@ -10,6 +10,7 @@ from cli.finished_tools import repeated_tools, run_again
 from cli.formatting import duration
 from cli.kept_services import finished_services, running_services, with_kept, with_linked_names
 from cli.merging import clashes, merged, touched, with_held_defaults
+from cli.moved_names import links_to_keep, refuse_moved_links, warn_of_names_left
 from cli.older_servers import changed_parts, is_outdated, newer_parts, paused_by
 from cli.queries import AppliedRelease, Query, StillGoing, Unreachable
 from cli.screen import note
@@ -117,9 +118,7 @@ def _with_others(seen: Seen, spec: AppSpec, loaded: "Loaded", *, keep: bool) -> 
     if now is None or not (keep or loaded.unselected):
         return spec
     serving = running_services(now, seen.services)
-    # Also of those that are left out: the linked service would be replaced for a lost name.
-    linked = (loaded.unselected_links.get(one.name, ()) for one in now.services)
-    links = sorted(each for some in linked for each in some)
+    links = links_to_keep(now, spec, loaded.unselected_links)
 
     def with_services_of(app: AppSpec) -> AppSpec:
         whole = with_kept(spec, app, None if keep else loaded.unselected, serving)
@@ -133,6 +132,8 @@ def _with_others(seen: Seen, spec: AppSpec, loaded: "Loaded", *, keep: bool) -> 
         again = repeated_tools(now, held, tools)
         others = tuple(one for one in now.services if one.name not in again)
         whole = with_services_of(replace(now, services=others))
+    refuse_moved_links(now, spec, whole, loaded.unselected_links)
+    warn_of_names_left(now, whole, (loaded.whole or loaded).app)
     there = {one.name for one in whole.services}
     names = [one.name for one in whole.services if one.name in loaded.unselected]
     if names:

@@ -11,7 +11,7 @@ from cli.apply_release import Seen, _merged_request, with_other_services
 from cli.kept_services import with_kept
 from orb.cluster import ServiceView
 from orb.contents import FileKind, digest_of
-from orb.errors import Conflict
+from orb.errors import Conflict, InvalidInput
 from orb.manifest import Loaded, load
 from orb.spec import AppSpec
 from orb.v1 import types_pb2
@@ -417,6 +417,7 @@ def test_a_service_keeps_the_name_that_a_tool_which_is_left_out_gave_it(tmp_path
     whole = with_other_services(seen, after.app, after, keep=False)
     assert whole.services[:2] == before.services[:2]
     assert [one.name for one in whole.services] == ["db", "seed", "web", "wipe"]
+    assert with_other_services(Seen(2, whole), after.app, after, keep=False) == whole
 
 
 def test_a_service_that_waits_for_its_node_is_no_finished_tool(tmp_path: Path) -> None:
@@ -426,18 +427,39 @@ def test_a_service_that_waits_for_its_node_is_no_finished_tool(tmp_path: Path) -
     assert names_sent(before, after, *views) == ["db", "seed", "web", "wipe"]
 
 
-def test_the_link_of_a_tool_that_never_ran_keeps_no_name_on_its_former_service(
-    tmp_path: Path,
-) -> None:
-    text = """
+MOVES = """
 services:
   dump: {image: w, profiles: [tools], links: ["old:database"]}
   new: {image: db}
   old: {image: db}
   web: {image: w, links: ["TO:database"]}
 """
-    before = loaded(tmp_path, text.replace("TO", "old")).app
-    after = loaded(tmp_path, text.replace("TO", "new"))
+
+
+def test_the_name_that_a_kept_tool_links_does_not_move_without_it(tmp_path: Path) -> None:
+    before = loaded(tmp_path, MOVES.replace("TO", "old"), "tools").app
+    seen, after = Seen(1, before, (ended("dump"),)), loaded(tmp_path, MOVES.replace("TO", "new"))
+    with pytest.raises(InvalidInput, match="would lead to new, but dump of a disabled profile"):
+        with_other_services(seen, after.app, after, keep=False)
+    after = loaded(tmp_path, MOVES.replace("TO", "new").replace("old:", "new:", 1))
+    assert (
+        with_other_services(seen, after.app, after, keep=False).services[1:] == after.app.services
+    )
+
+
+def test_an_apply_of_one_service_warns_if_another_keeps_a_moved_name(tmp_path, capsys) -> None:
+    before = loaded(tmp_path, MOVES.replace("TO", "old")).app
+    after = selected(loaded(tmp_path, MOVES.replace("TO", "new")), ["web"], with_needs=True)
+    with_other_services(Seen(1, before), after.app, after, keep=False, only=True)
+    warning = "warning: the name database leads to new and still to old: apply that too"
+    assert warning in capsys.readouterr().err.splitlines()
+
+
+def test_the_link_of_a_tool_that_never_ran_keeps_no_name_on_its_former_service(
+    tmp_path: Path,
+) -> None:
+    before = loaded(tmp_path, MOVES.replace("TO", "old")).app
+    after = loaded(tmp_path, MOVES.replace("TO", "new"))
     assert with_other_services(Seen(1, before), after.app, after, keep=False) == after.app
 
 
