@@ -3,15 +3,14 @@
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from pathlib import Path
 from typing import Final
 
 from orb.contents import FOLDER_OPTIONS, Grant
 from orb.errors import InvalidInput
-from orb.host_paths import is_everywhere
 from orb.manifest.context import Context
 from orb.manifest.diagnostics import Place, Problems, did_you_mean, excerpt
 from orb.manifest.grants import carried, content_of
+from orb.manifest.node_paths import warn_of_path_on_node, with_path
 from orb.manifest.nodes import Entry, ListNode, MapNode, Node, Scalar
 from orb.manifest.service_keys import BIND, MOUNT, TMPFS_OPTIONS, VOLUME_OPTIONS
 from orb.spec import Mount, MountKind, VolumeSpec
@@ -122,10 +121,10 @@ def read_service_volumes(entries: Mapping[str, Entry], context: Context, service
             if taken[0].target != folder:
                 folders[folder] = FOLDER_OPTIONS
             continue
-        bound = _with_path(mount, source, context)
+        bound = with_path(mount, source, context)
         bound = replace(bound, content=content_of(mount, source, context))
         if mount.kind is MountKind.BIND:
-            _warn_of_path_on_node(source, bound, item.place, context)
+            warn_of_path_on_node(source, bound, item.place, context)
         if mount.kind is MountKind.ANONYMOUS:
             context.problems.note(item.place, _anonymous_volume_effect(mount.target))
         context.mark(item.place, "services", service, "volumes", len(found))
@@ -143,15 +142,6 @@ def written_paths(services: Iterable[Node], context: Context) -> Iterator[str]:
             mount = _one(item, silent)
             if mount is not None and mount.kind is MountKind.BIND and not mount.read_only:
                 yield mount.source
-
-
-def _with_path(mount: Mount, source: str, context: Context) -> Mount:
-    """Do not let nodes create the path of a local file or socket: it would become an empty
-    folder."""
-    is_relative = mount.kind is MountKind.BIND and not context.here and not source.startswith("/")
-    if is_relative and _is_file_or_socket(mount.source):
-        return replace(mount, create_host_path=False)
-    return mount
 
 
 def _is_covered(file: str, folder: str, targets: Sequence[str]) -> bool:
@@ -174,45 +164,6 @@ def _written_source(item: Node) -> str:
         entry = item.entries.get("source")
         return entry.node.text if entry is not None and isinstance(entry.node, Scalar) else ""
     return item.text.partition(":")[0] if isinstance(item, Scalar) else ""
-
-
-def _warn_of_path_on_node(source: str, mount: Mount, place: Place, context: Context) -> None:
-    """Warn that a path belongs to one node: its content is missing on others."""
-    if is_everywhere(mount.source):
-        return
-    is_made = mount.create_host_path and not _is_file_or_socket(mount.source)
-    made = "; if none has it, Orb creates it" if is_made else ""
-    said = f"the service runs only on nodes that have the path {mount.source}{made}"
-    if source.startswith("/") or context.here or not _has_content(mount.source):
-        context.problems.note(place, said)
-    else:
-        remedy = "Copy it to the nodes, add it to the image, or use a named volume."
-        if not mount.read_only:
-            only_read = (
-                "If the app only reads it, write `:ro`: small files are then sent with the app."
-            )
-            remedy = f"{only_read} If it also writes there, {remedy[0].lower()}{remedy[1:]}"
-        message = f"{said}. The content of {source} on this machine is not copied"
-        context.problems.warn(place, message, remedy)
-
-
-def _is_file_or_socket(path: str) -> bool:
-    """Whether the path is a file or a socket on this machine."""
-    try:
-        return Path(path).exists() and not Path(path).is_dir()
-    except (OSError, ValueError):  # such as a path with a zero byte
-        return False
-
-
-def _has_content(path: str) -> bool:
-    """Whether the path has content on this machine that other nodes lack."""
-    found = Path(path)
-    try:
-        return found.is_file() or any(found.iterdir())
-    except PermissionError:  # such as the files of a database, or keys of root
-        return True
-    except (OSError, ValueError):  # such as a path with a zero byte
-        return False
 
 
 def is_exclusive(mount: Mount) -> bool:

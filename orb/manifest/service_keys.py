@@ -76,7 +76,10 @@ SERVICE: Final[Table] = table(
     ignored("isolation", "it is for Windows"),
     honoured("label_file", "files with labels, relative to the manifest; read by `apply`"),
     honoured("labels", "labels of the containers; Orb does not read labels for other proxies"),
-    honoured("links", "starts after the linked service, which also gets the other name"),
+    honoured(
+        "links",
+        "starts after the linked service. That also gets the other name, and is replaced for it",
+    ),
     honoured("logging", "driver and options; default: 3 files of 10M. Other files need permission"),
     honoured("mac_address", "the MAC address"),
     honoured("mem_limit", "the maximum memory per replica"),

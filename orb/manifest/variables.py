@@ -76,7 +76,7 @@ def _own_variables(service: Entries, context: Context) -> tuple[dict[str, str], 
 
 def _lacking(name: str) -> str:
     if _NAME.fullmatch(name):
-        return f"the variable {excerpt(name)} is not set here: the container lacks it"
+        return f"the variable {excerpt(name)} is not set here: only the image can set it"
     return "this is neither the name of a variable nor NAME=value: it has no effect"
 
 
