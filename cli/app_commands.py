@@ -19,7 +19,7 @@ from cli.naming import (
 )
 from cli.other_tools import usual
 from cli.outages import despite_outage
-from cli.queries import KEPT_MAX, AppliedRelease, Failed, Query
+from cli.queries import KEPT_MAX, AppliedRelease, Failed, Paused, Query
 from cli.release_state import later_rollback, later_undo
 from cli.restores import check_applied_again
 from cli.rollbacks import undos_that_also_scale, warn_of_rollback
@@ -69,10 +69,10 @@ def scale(
                 for applied in made:
                     announce(applied, environment)
             raise
-        failure = None
+        failure: OrbError | None = None
         try:
             await report_and_wait(client, environment, made, None if detach else timeout, output)
-        except Failed as error:  # maybe of another service, which needs the one that stops
+        except (Failed, Paused) as error:  # maybe of another service than the one that stops
             failure = error
         if not detach:
             with messages_to_stderr(output):

@@ -2,6 +2,7 @@
 
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
+from itertools import takewhile
 from typing import TYPE_CHECKING, Final, TypeVar, cast
 
 from cli.apply_arguments import without_missing_dependencies
@@ -11,10 +12,11 @@ from cli.formatting import duration
 from cli.kept_services import finished_services, running_services, with_kept, with_linked_names
 from cli.merging import clashes, merged, touched, with_held_defaults
 from cli.moved_names import links_to_keep, refuse_moved_links, warn_of_names_left
-from cli.older_servers import changed_parts, is_outdated, newer_parts, paused_by
+from cli.older_servers import changed_parts, is_outdated, is_scaled, newer_parts, paused_by
 from cli.queries import AppliedRelease, Query, StillGoing, Unreachable
 from cli.screen import note
 from cli.second_writers import refuse_beside_unselected, refuse_second_writers
+from cli.unsent_folders import refuse_emptied_folders
 from orb.combined_specs import missing
 from orb.errors import Conflict, InvalidInput, NotFound, Unavailable
 from orb.spec import AppSpec
@@ -99,6 +101,7 @@ def with_other_services(
     services keep former defaults. Raises InvalidInput; not for a second writer if the user has
     said that they *share* data."""
     if seen.spec is not None:
+        refuse_emptied_folders(seen.spec, spec, loaded.given.not_sent)
         spec = with_known_names(spec, seen.spec, loaded.given.attached)
     spec = _with_others(seen, spec, loaded, keep=keep or only)
     if seen.spec is not None and not share:
@@ -322,16 +325,19 @@ async def _wait_for_others(
     what = f"release {newest.number} of {newest.app}, which changes {', '.join(sorted(theirs))},"
     how = f"was paused by {who}" if who else "is under way"
     verb = "resume" if who else "status"
+    remedy = f"{'resume' if who else 'follow'} it with `orbctl rollout {verb} {newest.app}`, "
+    remedy += "or apply with -d"
     note(f"{what} {how}: this release starts after it (-d does not wait)")
+    if own := ", ".join(sorted(_own_under_way(seen, mine))):
+        remedy = f"to replace the unfinished change of {own} at once, repeat this with -d"
+        note(f"warning: that also continues the unfinished change of {own}; -d replaces it at once")
     try:
         async with asyncio.timeout(seconds):
             await _until_over(client, newest)
     except TimeoutError:
         waited = duration(round(seconds * 1000))
         raise StillGoing(
-            f"{what} is still under way after {waited}: nothing was applied",
-            remedy=f"{'resume' if who else 'follow'} it with `orbctl rollout {verb} {newest.app}`, "
-            "or apply with -d",
+            f"{what} is still under way after {waited}: nothing was applied", remedy=remedy
         ) from None
 
 
@@ -361,13 +367,21 @@ def _is_under_way(release: "ReleaseView") -> bool:
 def _others_under_way(seen: Seen, mine: frozenset[str]) -> frozenset[str]:
     """The parts that unfinished releases without *mine* change. A superseded release counts,
     because its successor, such as a `scale`, continues it."""
-    found: frozenset[str] = frozenset()
-    for view in sorted(seen.releases, key=lambda view: -view.number):
-        if view.status not in {"rolling", "paused", "superseded"}:
-            break
-        parts = changed_parts(view)
-        found |= frozenset() if parts & mine else parts
-    return found
+    views = _unfinished(seen)
+    if _own_under_way(seen, mine):  # a bad version must not wait for a `scale` that came after it
+        views = [view for view in views if not is_scaled(view)]
+    return frozenset().union(*(parts for parts in map(changed_parts, views) if not parts & mine))
+
+
+def _own_under_way(seen: Seen, mine: frozenset[str]) -> frozenset[str]:
+    """Those of *mine* that unfinished releases change, other than by scaling."""
+    changed = (changed_parts(view) for view in _unfinished(seen) if not is_scaled(view))
+    return mine & frozenset().union(*changed)
+
+
+def _unfinished(seen: Seen) -> "list[ReleaseView]":
+    views = sorted(seen.releases, key=lambda view: -view.number)
+    return [*takewhile(lambda view: view.status in {"rolling", "paused", "superseded"}, views)]
 
 
 async def takes_steps(client: "Client", release: "ReleaseView") -> bool:

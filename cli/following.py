@@ -14,7 +14,7 @@ from cli.formatting import now, plain, repeats
 from cli.older_servers import failed_replica, paused_by
 from cli.outages import LAST_LOOK_S
 from cli.progress import News, block, summary, troubles
-from cli.queries import AppliedRelease, Failed, LogQuery, StillGoing, Unreachable, View
+from cli.queries import AppliedRelease, Failed, LogQuery, Paused, StillGoing, Unreachable, View
 from cli.release_state import ReleaseState, outcome, with_views
 from cli.rollbacks import remedy_for_failure, warn_of_spared
 from cli.scope import finish, lost_contact
@@ -227,7 +227,7 @@ async def _paused(client: "Client", known: ReleaseState) -> OrbError:
             f"rollout history {known.app}` for `orbctl undo {known.app} NUMBER`"
         )
     if release is not None and (person := paused_by(release)):
-        return StillGoing(f"{what} by {plain(person)}", remedy=remedy)
+        return Paused(f"{what} by {plain(person)}", remedy=remedy)
     lines = [f"{what}: {why}", *await last_log_lines(client, known)]
     return Failed("\n  ".join(lines), remedy=remedy)
 

@@ -73,6 +73,10 @@ class StillGoing(OrbError):
     """The timeout has expired, but the cluster continues: exit code 3."""
 
 
+class Paused(StillGoing):
+    """A person has paused the release: exit code 3."""
+
+
 class Failed(OrbError):
     """The requested change failed in the cluster: exit code 1."""
 

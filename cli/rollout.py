@@ -129,12 +129,16 @@ def resume(scope: Scope, *, name: str, detach: bool, timeout: float) -> None:
 def promote(scope: Scope, *, name: str, whole: bool, expected: int | None, yes: bool) -> None:
     """Approve the current step; the next one starts at once."""
     said = name and scope.run(lambda client: _other_steps(client, scope.environment, name))
+    _ask_or_warn(said, yes=yes)
+    wish = "finish" if whole else "promote"
+    _change_rollout(scope, name, wish, "is promoted", "is already promoted", expected=expected)
+
+
+def _ask_or_warn(said: str, *, yes: bool) -> None:
     if said and sys.stdin.isatty():
         confirm(f"{said}.", yes=yes)
     elif said:  # no refusal: scripts for the released command pass no -y
         note(f"warning: {said}")
-    wish = "finish" if whole else "promote"
-    _change_rollout(scope, name, wish, "is promoted", "is already promoted", expected=expected)
 
 
 def _change_rollout(
@@ -190,14 +194,24 @@ async def _other_steps(client: "Client", environment: str, name: str) -> str:
 )
 @release_option
 @timeout_option
+@yes_option
 @with_scope
 def restart(
-    scope: Scope, *, names: tuple[str, ...], reason: str, detach: bool, output: str, timeout: float
+    scope: Scope,
+    *,
+    names: tuple[str, ...],
+    reason: str,
+    detach: bool,
+    output: str,
+    timeout: float,
+    yes: bool,
 ) -> None:
     """Replace the tasks of services or of an app, as an update does.
 
     Finished one-time tasks, such as a job that fills a database, run again only if you name them,
     or if they depend on a restarted service with `restart: true`.
+
+    It also resumes a paused release. On a terminal, it asks first.
     """
     environment = scope.environment
 
@@ -217,10 +231,25 @@ def restart(
             await wait_for_paused_release(
                 client, environment, found[0].app, services, None if detach else timeout
             )
+        _ask_or_warn(await _what_resumes(client, environment, found[0].app), yes=yes)
         applied = await client.restart(environment, found[0].app, services, reason)
         await report_and_wait(client, environment, [applied], None if detach else timeout, output)
 
     scope.run(work)
+
+
+async def _what_resumes(client: "Client", environment: str, app: str) -> str:
+    """A message if the next release continues one that is paused; else empty."""
+    query = Query(kind="rollouts", environment=environment, app=app)
+    views = cast("tuple[RolloutView, ...]", await client.get(query))
+    if not (paused := [view for view in views if view.status == "paused"]):
+        return ""
+    held = ", ".join(view.service for view in paused if view.old or view.updated < view.desired)
+    what = f", and rolls out the new version of {held}" if held else ""
+    return (
+        f"this also resumes the paused release {paused[0].release} of {app}{what}; if that is "
+        f"bad, undo it first (`orbctl rollout history {app}` shows the releases)"
+    )
 
 
 async def _note_service_of_same_name(client: "Client", environment: str, app: str) -> None:

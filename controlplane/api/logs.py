@@ -7,7 +7,15 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from controlplane.api.merge import Merge, Source
-from controlplane.api.names import Asked, earlier, exactly, replicas_of, resolve, with_output
+from controlplane.api.names import (
+    Asked,
+    earlier,
+    exactly,
+    lost_last,
+    replicas_of,
+    resolve,
+    with_output,
+)
 from controlplane.api.reading import Parts, Reading
 from controlplane.state.tables import State, Task
 from orb.cluster import LogLine
@@ -97,10 +105,8 @@ class LogReader:
                 f"{self._asked.name} has more than {SOURCES_MAX} tasks to read from",
                 remedy="name one replica: web/3",
             )
-        knows_origin = self._request.HasField("origin") or not self._request.resumed
-        if self._request.with_positions and knows_origin:
-            text, at = self._origin.SerializeToString().hex(), Millis(0)
-            await write(LogLine(replica="", task="", node="", time=at, stream=ORIGIN, text=text))
+        for line in (*self._of_origin(), *self._of_lost_tasks(look.state)):
+            await write(line)
         try:
             async with asyncio.TaskGroup() as group:
                 self._start(group, look.state, first)
@@ -119,6 +125,21 @@ class LogReader:
         if self._left_out:
             await write(self._word(self._left_out[0], _LEFT_OUT.format(len(self._left_out))))
         self._raise_if_incomplete()
+
+    def _of_origin(self) -> Iterator[LogLine]:
+        knows_origin = self._request.HasField("origin") or not self._request.resumed
+        if self._request.with_positions and knows_origin:
+            text, at = self._origin.SerializeToString().hex(), Millis(0)
+            yield LogLine(replica="", task="", node="", time=at, stream=ORIGIN, text=text)
+
+    def _of_lost_tasks(self, state: State) -> list[LogLine]:
+        """Why the newest output of replicas is missing; once, also if the request is resumed."""
+        request = self._request
+        if request.task or request.resumed or request.HasField("origin"):
+            return []
+        lost = [task for key in replicas_of(state, self._asked) for task in lost_last(state, key)]
+        text = "its last task was lost on {}, so the output of that task cannot be read"
+        return [self._word(task, text.format(task.node)) for task in lost[:SOURCES_MAX]]
 
     def _new_origin(self, state: State) -> pb.LogOrigin:
         since = self._request.since if self._request.HasField("since") else None

@@ -180,6 +180,13 @@ def with_output(state: State, replica: ReplicaKey) -> list[Task]:
     return alive or [task for task in ended[-1:] if task.started_at is not None]
 
 
+def lost_last(state: State, replica: ReplicaKey) -> list[Task]:
+    """The last task of a replica that has run, if it was lost: its output cannot be read."""
+    ran = [task for task in state.tasks_in(replica) if task.started_at is not None]
+    is_lost = bool(ran) and all(task.ended for task in ran) and ran[-1].state is TaskState.LOST
+    return ran[-1:] if is_lost else []
+
+
 def earlier(state: State, replica: ReplicaKey) -> list[Task]:
     """Tasks of a replica that ran and ended, and whose output may still exist."""
     tasks = [task for task in state.tasks_in(replica) if task.ended and task.node in state.nodes]

@@ -203,7 +203,7 @@ def _objection_to_count(state: State, key: ServiceKey, count: int) -> Refused | 
     if service is None:
         return Refused(f"there is no service {key.service}", missing=True)
     if is_outgoing(state, key):
-        return Refused(f"{key.service} is removed by the current release of {key.app}")
+        return Refused(objections.to_outgoing(key))
     if service.spec.is_global:
         return Refused(f"{key.service} is global: it has one replica on every node")
     if not 0 <= count <= REPLICAS_MAX:

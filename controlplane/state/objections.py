@@ -7,7 +7,7 @@ from controlplane.state import blobs, claims, diffs, room, service_addresses, wr
 from controlplane.state.nodes import is_amount
 from controlplane.state.tables import APPS_MAX, SERVICES_MAX, State
 from orb.contents import FileKind
-from orb.ids import AppKey
+from orb.ids import AppKey, ServiceKey
 from orb.spec import REPLICAS_MAX, SERVICES_PER_APP_MAX, AppSpec, ServiceSpec
 from orb.traffic import TLS_AUTO, TLS_OFF
 
@@ -75,3 +75,11 @@ def _to_service(spec: ServiceSpec) -> str | None:
     if not is_amount(spec.task.reservations):
         return f"{spec.name} reserves a negative amount"
     return None
+
+
+def to_outgoing(key: ServiceKey) -> str:
+    """Why a service that the current release removes cannot be scaled or restarted."""
+    return (
+        f"{key.service} is removed by the current release of {key.app}: it stops when that goes "
+        "on, and stays if you undo that"
+    )

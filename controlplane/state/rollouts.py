@@ -344,6 +344,8 @@ def restart(state: State, stamp: Stamp, command: RestartServices) -> Answer:
         return Refused(f"there is no app {command.app.app}", missing=True)
     known = diffs.by_name(now.spec)
     unknown = [name for name in command.services if name not in known]
+    if unknown and (key := ServiceKey(*command.app, unknown[0])) in state.services:
+        return Refused(objections.to_outgoing(key))
     if unknown:
         return Refused(f"{command.app.app} has no service {unknown[0]}", missing=True)
     refused = objections.to_spec(state, command.app, now.spec, command.reason)

@@ -5,7 +5,7 @@ from dataclasses import replace
 import grpc
 import pytest
 
-from controlplane.state.commands import RemoveNode, SetNodeStatus
+from controlplane.state.commands import LoseTasks, RemoveNode, SetNodeStatus
 from orb.ids import NodeName
 from orb.lifecycle import NodeStatus, TaskState
 from orb.v1 import control_pb2 as pb
@@ -39,3 +39,17 @@ def test_no_remedy_names_a_node_that_is_gone(tmp_path, has_failed) -> None:
         )
 
     serve(tmp_path, story)
+
+
+def test_logs_say_that_the_last_task_was_lost(tmp_path) -> None:
+    async def story(served: Serving) -> list[tuple[str, str]]:
+        agent = await with_task(served)
+        (task,) = served.state.tasks
+        await agent.report(replace(a_report(task, TaskState.RUNNING), started_at=NOW))
+        await until(lambda: served.state.tasks[task].started_at is not None)
+        await served.server._proposer.propose(LoseTasks(tasks=(task,), reason="down"), author="ann")
+        lines = served.control().Logs(pb.LogsRequest(name="web"))
+        return [(line.stream, line.text) async for line in lines]
+
+    text = "its last task was lost on n1, so the output of that task cannot be read"
+    assert serve(tmp_path, story) == [("orb", text)]

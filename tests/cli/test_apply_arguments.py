@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from orb.cluster import RolloutView
 from orb.manifest import load
 from orb.spec import AppSpec
 from orb.v1 import control_pb2 as pb
@@ -318,3 +319,60 @@ def test_a_service_with_a_dot_is_named_as_in_the_manifest(
     result = orbctl("apply", "-d", typed)
     assert result.exit_code == 0, result.stderr
     assert applied(cluster)[written.replace(".", "-")] == "seed:1"
+
+
+@pytest.mark.parametrize("words", [("apply", "--no-deps", "web"), ("undo", "shop", "web")])
+@pytest.mark.parametrize(
+    ("later", "waits"), [("api: replicas 1 -> 0", False), ("api: secret a -> b", True)]
+)
+def test_nobody_is_told_to_resume_the_bad_version_that_they_replace(
+    orbctl: Orbctl, cluster: FakeCluster, words: tuple[str, ...], later: str, *, waits: bool
+) -> None:
+    paused = a_release_view(
+        4, status="paused", paused_by="user:ann", failed_replica="", changes=(later,)
+    )
+    bad = a_release_view(3, status="superseded", current=False, changes=("web: image a -> b",))
+    for view in (bad, paused):
+        cluster.description.releases.insert(0, to_message(view, types_pb2.ReleaseView))
+    cluster.description.releases[2].current = False
+    cluster.releases, cluster.services = [paused, bad], [a_service_view()]
+
+    said = orbctl(*words, "--timeout", "0.3s").stderr
+
+    assert any(name in {"Apply", "Undo"} for name, _ in cluster.calls) is not waits, said
+    assert ("replace the unfinished change of web at once, repeat this with -d" in said) is waits
+    assert "resume it with" not in said
+
+
+@pytest.mark.parametrize("status", ["paused", "rolling"])
+def test_a_restart_says_that_it_resumes_a_paused_release(
+    orbctl: Orbctl, cluster: FakeCluster, status: str
+) -> None:
+    view = RolloutView(
+        environment="default",
+        app="shop",
+        service="api",
+        release=3,
+        status=status,
+        phase="",
+        desired=2,
+        updated=2,
+        old=0,
+    )
+    cluster.rollouts = [view, replace(view, service="web", updated=1, old=1)]
+    cluster.services = [a_service_view()]
+    said = orbctl("restart", "shop", "-d").stderr
+    warning = "resumes the paused release 3 of shop, and rolls out the new version of web;"
+    assert (warning in said, len(cluster.asked("Restart"))) == (status == "paused", 1)
+
+
+def test_scaling_to_zero_in_a_pause_waits_for_the_stop(orbctl, cluster, monkeypatch) -> None:
+    awaited = []
+
+    async def stop(_client, _environment, app, services):
+        awaited.append((app, services))
+
+    monkeypatch.setattr("cli.app_commands._until_stopped", stop)
+    paused = a_release_view(2, status="paused", paused_by="user:ann", failed_replica="")
+    cluster.releases, cluster.services = [paused], [a_service_view()]
+    assert (orbctl("scale", "shop.web=0").exit_code, awaited) == (3, [("shop", {"web"})])

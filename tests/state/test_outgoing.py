@@ -255,7 +255,10 @@ def test_nobody_scales_what_is_on_its_way_out() -> None:
     state = good(a_service_spec("web"))
     do(state, declare(an_app_spec(a_service_spec("front"))))
     answer = do(state, ScaleService(service=WEB, replicas=7))
-    assert answer == Refused("web is removed by the current release of shop")
+    assert answer == Refused(
+        "web is removed by the current release of shop: it stops when that goes on, and stays if "
+        "you undo that"
+    )
 
 
 def test_what_serves_stays_though_its_release_was_never_good() -> None:
