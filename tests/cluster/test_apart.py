@@ -176,3 +176,4 @@ async def test_services_have_addresses_and_names_everywhere_also_without_servers
 
         await patiently(again)
         await asyncio.to_thread(look)
+        assert "takes over services" not in lab.cluster.log("n1"), "n2 has another network"

@@ -77,9 +77,16 @@ def _has_moved(process: int, folder: Path, log_socket: str, own: Path) -> bool:
 
 
 def _folders(own: Path | None) -> Collection[Path]:
-    """The folders of all HAProxy processes on this machine, except *own*."""
-    found = {folder for _, folder in _running()}
+    """The folders of all HAProxy processes in this network namespace, except *own*."""
+    found = {folder for process, folder in _running() if _shares_network(process)}
     return found if own is None else found - {own.resolve()}
+
+
+def _shares_network(process: int) -> bool:
+    """In another namespace, a proxy blocks no address here, and its living agent is invisible."""
+    with contextlib.suppress(OSError):
+        return Path(f"/proc/{process}/ns/net").samefile("/proc/thread-self/ns/net")
+    return False
 
 
 def _running() -> Iterator[tuple[int, Path]]:
