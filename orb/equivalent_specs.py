@@ -11,6 +11,7 @@ from orb.spec import DEFAULT_RESERVATION, IDLE_RESERVATION, ContainerSpec, Servi
 KEYS_KNOWN: Final = 1
 """The version of specs that a program supports which applies apps. 0: that of the first release;
 services then keep settings that are newer. 1: that of this release."""
+_SCRIPT_MODE: Final = GRANT_MODE | OWNER_WRITES | EXECUTABLE
 
 
 def with_old_reservation(new: ServiceSpec, old: ServiceSpec | None) -> ServiceSpec:
@@ -28,13 +29,14 @@ held_as = with_old_reservation  # the former name
 
 
 def with_old_modes(new: ServiceSpec, old: ServiceSpec, stated: Collection[str]) -> ServiceSpec:
-    """*new* with the former default permissions of the files of *old*, which let nobody write.
-    *stated* has the paths of files whose permissions are explicit."""
+    """*new* with the former default permissions of the files of *old*, which let nobody write, and
+    maybe only some run a script. *stated* has the paths of files whose permissions are explicit."""
     modes, container = _usual_modes(old.task.container), new.task.container
 
     def kept(file: Grant) -> Grant:
-        former = file.mode & ~OWNER_WRITES
-        is_kept = modes.get(file.target) == former and file.target not in stated
+        former = modes.get(file.target, file.mode)
+        is_script = file.mode == _SCRIPT_MODE and former & EXECUTABLE
+        is_kept = (is_script or former == file.mode & ~OWNER_WRITES) and file.target not in stated
         return replace(file, mode=former) if is_kept else file
 
     container = replace(container, files=tuple(map(kept, container.files)))
@@ -64,7 +66,8 @@ def _with_files_as_in(new: ContainerSpec, old: ContainerSpec) -> ContainerSpec:
 
     def kept(file: Grant) -> Grant:
         held = modes.get(file.target, file.mode)
-        is_unsaid = file.mode in {GRANT_MODE, held & ~OWNER_WRITES}
+        is_script = held == _SCRIPT_MODE and file.mode & ~EXECUTABLE == GRANT_MODE
+        is_unsaid = is_script or file.mode in {GRANT_MODE, held & ~OWNER_WRITES}
         return replace(file, mode=held) if is_unsaid else file
 
     files = tuple(map(kept, new.files))

@@ -239,7 +239,8 @@ def rights_of(status: os.stat_result, person: int) -> tuple[int, int, int]:
 
 
 def _mode_of_file(status: os.stat_result) -> int:
-    return GRANT_MODE | OWNER_WRITES | (status.st_mode & EXECUTABLE)
+    """The umask of a checkout must not decide who can run a script: root owns the copy."""
+    return GRANT_MODE | OWNER_WRITES | (EXECUTABLE if status.st_mode & EXECUTABLE else 0)
 
 
 def _grant(kind: FileKind, item: Node, context: Context, service: str) -> Grant | None:

@@ -82,3 +82,12 @@ def test_the_mode_of_another_service_for_the_same_path_is_no_change(folder: Path
 def test_programs_keep_the_former_default_too(folder: Path) -> None:
     before = loaded(folder, manifest("0444")).app
     assert with_held_defaults(loaded(folder, manifest()).app, before, ()) == before
+
+
+@pytest.mark.parametrize("former", ["0544", "0754"])
+def test_a_script_keeps_the_mode_of_a_former_checkout(folder: Path, former: str) -> None:
+    for file in folder.iterdir():
+        file.chmod(0o744)
+    before = loaded(folder, manifest(former)).app
+    assert sent(folder, manifest(former), manifest()) == before
+    assert with_held_defaults(loaded(folder, manifest()).app, before, ()) == before
