@@ -1,33 +1,73 @@
-"""Keeps a running service from losing a folder that was sent with its app.
+"""Keeps a running service from losing the files that it binds from the folder of its project.
 
-A folder that is no longer sent becomes a path of the node. Orb would create that empty, and the
-release would succeed.
+A path that is not sent with the app is one of the node. Orb would create that empty, and the
+release would succeed. This happens in another checkout, which lacks what Git ignores.
 """
 
+import os
 from collections.abc import Container
+from contextlib import suppress
+from pathlib import Path
 
+from cli.screen import note
 from orb.combined_specs import by_name
 from orb.contents import FOLDER_OPTIONS
 from orb.errors import InvalidInput
-from orb.spec import AppSpec
+from orb.spec import AppSpec, ContainerSpec, Mount, MountKind
 
 
 def refuse_emptied_folders(now: AppSpec, spec: AppSpec, not_sent: Container[str]) -> None:
-    """Raise InvalidInput if a service has a sent folder *now*, and *spec* binds one there whose
-    content is *not_sent*."""
-    from orb.manifest.grants import FOLDER_BYTES_MAX, FOLDER_FILES_MAX
-
+    """Raise InvalidInput if a service has sent files *now* where *spec* binds a path that is
+    *not_sent*. Only warn if that is an empty folder, or replaces another path of the node."""
     running = by_name(now.services)
     for service in (one for one in spec.services if one.name in running):
-        had = running[service.name].task.container.tmpfs
+        had = running[service.name].task.container
         for mount in service.task.container.mounts:
-            was_sent = had.get(mount.target) == FOLDER_OPTIONS
-            if was_sent and mount.create_host_path and mount.source in not_sent:
-                raise InvalidInput(
-                    f"{service.name} would get an empty folder at {mount.target}: {mount.source} "
-                    "is missing, or can no longer be sent with the app. That needs `:ro` in all "
-                    f"services, at most {FOLDER_FILES_MAX} files and {FOLDER_BYTES_MAX >> 20} MiB, "
-                    "no link or unreadable file, and room among the other files of the app",
-                    remedy="correct the folder, add its files to the image, or copy them to the "
-                    "nodes and write the absolute path",
-                )
+            if mount.kind is MountKind.BIND and mount.source in not_sent:
+                _check(service.name, mount, had)
+
+
+def _check(service: str, mount: Mount, had: ContainerSpec) -> None:
+    is_file = any(one.target == mount.target for one in had.files)
+    if not (is_file or had.tmpfs.get(mount.target) == FOLDER_OPTIONS):
+        _warn_of_other_path(service, mount, had)
+        return
+    loses = f"{service} would lose what was sent to {mount.target}: {mount.source}"
+    if not os.path.exists(mount.source):  # noqa: PTH110 - it never raises
+        remedy = "restore it, or write the absolute path if the nodes have it"
+        raise InvalidInput(f"{loses} does not exist here", remedy=remedy)
+    if _is_emptied(Path(mount.source)):
+        note(f"warning: {service} loses what was sent to {mount.target}: {mount.source} is empty")
+    elif mount.create_host_path:
+        raise InvalidInput(
+            f"{loses} can no longer be sent with the app. That needs {_needs()}",
+            remedy="correct the folder, add its files to the image, or copy them to the nodes and "
+            "write the absolute path",
+        )
+
+
+def _needs() -> str:
+    from orb.manifest.grants import FOLDER_BYTES_MAX, FOLDER_FILES_MAX
+
+    return (
+        f"`:ro` in all services, at most {FOLDER_FILES_MAX} files and {FOLDER_BYTES_MAX >> 20} "
+        "MiB, no link or unreadable file, and room among the other files of the app"
+    )
+
+
+def _is_emptied(folder: Path) -> bool:
+    """Whether it has at most the files with which Git keeps a folder."""
+    with suppress(OSError):
+        return all(one.name in {".gitkeep", ".keep", ".gitignore"} for one in folder.iterdir())
+    return False
+
+
+def _warn_of_other_path(service: str, mount: Mount, had: ContainerSpec) -> None:
+    """The servers warn of binds to which the service has written."""
+    for old in had.mounts:
+        is_replaced = old.target == mount.target and old.source != mount.source
+        if is_replaced and old.kind is MountKind.BIND and old.read_only:
+            note(
+                f"warning: {service} gets {mount.source} of its node at {mount.target}, no longer "
+                f"{old.source}, so its files may be missing. Write the absolute path to keep them"
+            )

@@ -83,7 +83,7 @@ BINDS: Final = (
     "you may read keeps its owner and permissions. Empty subfolders are not sent: put a",
     "`.gitkeep` into those that the program needs. A folder with a symbolic link, a socket or a",
     "file that you cannot read is not sent at all: it stays a path of the node. `apply` refuses",
-    "that, and a missing or too large folder, if it was sent to the running service.",
+    "that, a too large folder and a missing path, if it was sent to the running service.",
     "`orbctl config` prints the content of configs, except for those that a secret names too.",
     "A folder with only hidden files and no secret is not sent. An app is refused with more",
     "than 200 sent files, or one above 500 KiB in a sent folder. Sent files have the permissions",

@@ -83,7 +83,7 @@ class Given:
     secret_variables: set[str] = field(default_factory=set)
     """Likewise their variables."""
     not_sent: set[str] = field(default_factory=set)
-    """Bound paths next to the manifest that are missing, or whose content the nodes do not get."""
+    """Bound paths next to the manifest that stay paths of the nodes."""
 
     def use(self, key: Key, place: Place) -> str | None:
         """The digest of the content that a service uses at *place*; None, with an error, if it is

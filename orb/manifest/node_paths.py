@@ -1,6 +1,5 @@
 """Binds that stay paths of a node, because their files are not sent with the app."""
 
-import os
 from dataclasses import replace
 from pathlib import Path
 
@@ -27,10 +26,9 @@ def warn_of_path_on_node(source: str, mount: Mount, place: Place, context: Conte
     made = "; if none has it, Orb creates it" if is_made else ""
     said = f"the service runs only on nodes that have the path {mount.source}{made}"
     is_of_project = not (source.startswith("/") or context.here)
-    has_content = is_of_project and _has_content(mount.source)
-    if has_content or (is_of_project and not os.path.exists(mount.source)):  # noqa: PTH110 - it never raises
+    if is_of_project:
         context.given.not_sent.add(mount.source)
-    if not has_content:
+    if not (is_of_project and _has_content(mount.source)):
         context.problems.note(place, said)
     else:
         remedy = "Copy it to the nodes, add it to the image, or use a named volume."

@@ -37,15 +37,54 @@ def test_a_folder_that_is_no_longer_sent_is_refused(html, change, bind):
     seen = Seen(1, site(html.parent).app)
     change(html)
     after = site(html.parent, bind)
-    with pytest.raises(InvalidInput, match="web would get an empty folder at /srv: "):
+    with pytest.raises(InvalidInput, match="web would lose what was sent to /srv: "):
         with_other_services(seen, after.app, after, keep=False)
     assert with_other_services(Seen(1, after.app), after.app, after, keep=False) == after.app
 
 
-@pytest.mark.parametrize("is_emptied", [False, True])
-def test_an_absolute_path_and_an_emptied_folder_are_taken_as_written(html, is_emptied):
-    seen = Seen(1, site(html.parent).app)
-    if is_emptied:
-        (html / "index").unlink()
-    after = site(html.parent, SENT if is_emptied else f"{html}:/srv:ro")
+@pytest.mark.parametrize(
+    "bind",
+    ["./html/index:/srv:ro", "{type: bind, source: ./html/index, target: /srv, read_only: true}"],
+)
+def test_a_file_that_another_checkout_lacks_is_refused(html, bind):
+    seen = Seen(1, site(html.parent, bind).app)
+    (html / "index").unlink()
+    after = site(html.parent, bind)
+    with pytest.raises(InvalidInput, match=r"would lose what was sent to /srv: .* does not exist"):
+        with_other_services(seen, after.app, after, keep=False)
+
+
+def said_about(seen, after, capsys) -> str:
     assert with_other_services(seen, after.app, after, keep=False) == after.app
+    return capsys.readouterr().err
+
+
+def test_an_absolute_path_is_taken_as_written(html, capsys):
+    seen = Seen(1, site(html.parent).app)
+    assert said_about(seen, site(html.parent, f"{html}:/srv:ro"), capsys) == ""
+
+
+@pytest.mark.parametrize("left", [(), (".gitkeep",)])
+def test_an_emptied_folder_gets_a_warning(html, left, capsys):
+    seen = Seen(1, site(html.parent).app)
+    (html / "index").unlink()
+    for name in left:
+        (html / name).touch()
+    warning = f"warning: web loses what was sent to /srv: {html} is empty\n"
+    assert said_about(seen, site(html.parent), capsys) == warning
+
+
+def test_another_checkout_is_warned_that_it_means_another_path_of_the_node(html, capsys):
+    (html / "link").symlink_to("index")
+    (other := html.parent / "other").mkdir()
+    seen = Seen(1, site(html.parent).app)
+    assert said_about(seen, site(html.parent), capsys) == ""
+    warning = f"web gets {other}/html of its node at /srv, no longer {html},"
+    assert warning in said_about(seen, site(other), capsys)
+
+
+@pytest.mark.parametrize("mode", [0o700, 0o750, 0o775])
+def test_the_umask_of_a_checkout_does_not_decide_who_can_run_a_script(html, mode):
+    (html / "index").chmod(mode)
+    (web,) = site(html.parent).app.services
+    assert [one.mode for one in web.task.container.files] == [0o755]
