@@ -2,7 +2,6 @@
 
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
-from itertools import takewhile
 from typing import TYPE_CHECKING, Final, TypeVar, cast
 
 from cli.apply_arguments import without_missing_dependencies
@@ -12,10 +11,12 @@ from cli.formatting import duration
 from cli.kept_services import finished_services, running_services, with_kept, with_linked_names
 from cli.merging import clashes, merged, touched, with_held_defaults
 from cli.moved_names import links_to_keep, refuse_moved_links, warn_of_names_left
-from cli.older_servers import changed_parts, is_outdated, is_scaled, newer_parts, paused_by
+from cli.older_servers import changed_parts, is_outdated, newer_parts, paused_by
 from cli.queries import AppliedRelease, Query, StillGoing, Unreachable
 from cli.screen import note
 from cli.second_writers import refuse_beside_unselected, refuse_second_writers
+from cli.side_effects import what_resumes
+from cli.unfinished_releases import others_under_way, own_under_way
 from cli.unsent_folders import refuse_emptied_folders
 from orb.combined_specs import missing
 from orb.errors import Conflict, InvalidInput, NotFound, Unavailable
@@ -121,6 +122,7 @@ def _with_others(seen: Seen, spec: AppSpec, loaded: "Loaded", *, keep: bool) -> 
     if now is None or not (keep or loaded.unselected):
         return spec
     serving = running_services(now, seen.services)
+    declared = (loaded.whole or loaded).app
     links = links_to_keep(now, spec, loaded.unselected_links)
 
     def with_services_of(app: AppSpec) -> AppSpec:
@@ -135,8 +137,8 @@ def _with_others(seen: Seen, spec: AppSpec, loaded: "Loaded", *, keep: bool) -> 
         again = repeated_tools(now, held, tools)
         others = tuple(one for one in now.services if one.name not in again)
         whole = with_services_of(replace(now, services=others))
-    refuse_moved_links(now, spec, whole, loaded.unselected_links)
-    warn_of_names_left(now, whole, (loaded.whole or loaded).app)
+    refuse_moved_links(now, whole, declared, loaded.unselected_links)
+    warn_of_names_left(now, whole, declared)
     there = {one.name for one in whole.services}
     names = [one.name for one in whole.services if one.name in loaded.unselected]
     if names:
@@ -178,9 +180,22 @@ async def apply_after_others(
         if seconds is not None and now.spec is not None:
             mine = touched(now.spec, to_record(wanted.spec, AppSpec, "spec"), wanted.reserving)
             await _wait_for_others(client, now, mine, seconds)
+        if now.spec is not None and now.newest is not None and now.newest.status == "paused":
+            await _warn_of_resumption(
+                client, wanted, now.spec, to_record(wanted.spec, AppSpec, "spec")
+            )
         return await client.apply_as(wanted)
 
     return await merge_later_releases(client, request, seen, apply)
+
+
+async def _warn_of_resumption(
+    client: "Client", request: "ApplyRequest", now: AppSpec, spec: AppSpec
+) -> None:
+    """Warn if new versions of some services end the pause of others."""
+    replaced = run_again(now, spec).union(one.name for one in missing(now.services, spec.services))
+    if replaced and (said := await what_resumes(client, request.environment, spec.name, replaced)):
+        note(f"warning: {said}")
 
 
 async def warn_of_ignored_settings(client: "Client", environment: str, spec: AppSpec) -> None:
@@ -316,7 +331,7 @@ async def _wait_for_others(
     newest = seen.newest
     if newest is None or not _is_under_way(newest):
         return
-    theirs = _others_under_way(seen, mine)
+    theirs = others_under_way(seen.releases, mine)
     if not mine or not theirs:
         return
     who = paused_by(newest) if newest.status == "paused" else ""
@@ -328,7 +343,7 @@ async def _wait_for_others(
     remedy = f"{'resume' if who else 'follow'} it with `orbctl rollout {verb} {newest.app}`, "
     remedy += "or apply with -d"
     note(f"{what} {how}: this release starts after it (-d does not wait)")
-    if own := ", ".join(sorted(_own_under_way(seen, mine))):
+    if own := ", ".join(sorted(own_under_way(seen.releases, mine))):
         remedy = f"to replace the unfinished change of {own} at once, repeat this with -d"
         note(f"warning: that also continues the unfinished change of {own}; -d replaces it at once")
     try:
@@ -362,26 +377,6 @@ def _remedy(app: str) -> str:
 
 def _is_under_way(release: "ReleaseView") -> bool:
     return release.status == "rolling" or (release.status == "paused" and bool(paused_by(release)))
-
-
-def _others_under_way(seen: Seen, mine: frozenset[str]) -> frozenset[str]:
-    """The parts that unfinished releases without *mine* change. A superseded release counts,
-    because its successor, such as a `scale`, continues it."""
-    views = _unfinished(seen)
-    if _own_under_way(seen, mine):  # a bad version must not wait for a `scale` that came after it
-        views = [view for view in views if not is_scaled(view)]
-    return frozenset().union(*(parts for parts in map(changed_parts, views) if not parts & mine))
-
-
-def _own_under_way(seen: Seen, mine: frozenset[str]) -> frozenset[str]:
-    """Those of *mine* that unfinished releases change, other than by scaling."""
-    changed = (changed_parts(view) for view in _unfinished(seen) if not is_scaled(view))
-    return mine & frozenset().union(*changed)
-
-
-def _unfinished(seen: Seen) -> "list[ReleaseView]":
-    views = sorted(seen.releases, key=lambda view: -view.number)
-    return [*takewhile(lambda view: view.status in {"rolling", "paused", "superseded"}, views)]
 
 
 async def takes_steps(client: "Client", release: "ReleaseView") -> bool:

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 
 from cli.screen import note
 from orb.combined_specs import by_name
+from orb.container import DEFAULT_NETWORK
 from orb.errors import InvalidInput
 from orb.spec import AppSpec, ServiceSpec
 
@@ -21,12 +22,11 @@ def links_to_keep(now: AppSpec, spec: AppSpec, links: Links) -> list[tuple[str, 
     return sorted({each for some in links.values() for each in some} - moved)
 
 
-def refuse_moved_links(now: AppSpec, spec: AppSpec, whole: AppSpec, links: Links) -> None:
-    """Raise InvalidInput if *spec* moves the name that a kept service of *whole* links."""
-    for name, former, later in _moves(now, spec, spec):
-        if users := [
-            one.name for one in whole.services if (former, name) in links.get(one.name, ())
-        ]:
+def refuse_moved_links(now: AppSpec, whole: AppSpec, declared: AppSpec, links: Links) -> None:
+    """Raise InvalidInput if *whole* moves the name that one of its kept services links."""
+    for name, former, later in _moves(now, whole, declared):
+        users = [one.name for one in whole.services if (former, name) in links.get(one.name, ())]
+        if users:
             raise InvalidInput(
                 f"the name {name} would lead to {later}, but {users[0]} of a disabled profile "
                 f"links it to {former}",
@@ -36,7 +36,7 @@ def refuse_moved_links(now: AppSpec, spec: AppSpec, whole: AppSpec, links: Links
 
 
 def warn_of_names_left(now: AppSpec, whole: AppSpec, declared: AppSpec) -> None:
-    """Warn if a service that *whole* keeps has a name that the *declared* app has moved."""
+    """Warn if a service that *whole* keeps has a name that the *declared* app gives to another."""
     services = by_name(whole.services)
     for name, former, later in _moves(now, whole, declared):
         if former in services and name in _names(services[former]):
@@ -44,17 +44,26 @@ def warn_of_names_left(now: AppSpec, whole: AppSpec, declared: AppSpec) -> None:
 
 
 def _moves(now: AppSpec, spec: AppSpec, declared: AppSpec) -> Iterator[tuple[str, str, str]]:
-    """Each name that a service gains in *spec* and that another loses in *declared*; then the
-    former and the later service."""
-    had = {one.name: _names(one) for one in now.services}
-    gained = {
-        name: one.name for one in spec.services for name in _names(one) - had.get(one.name, set())
-    }
-    for one in declared.services:
-        for name in sorted((had.get(one.name, set()) - _names(one)).intersection(gained)):
-            yield name, one.name, gained[name]
+    """Each name that a service has *now*, and that *spec* gives to another; then the two services.
+    Not if both are *declared* with it, or have had it on separate networks. One that is not
+    declared may share the name on purpose, so it only counts when the other gains that."""
+    had, wanted = ({one.name: _names(one) for one in app.services} for app in (now, declared))
+    owners: dict[str, list[ServiceSpec]] = {}
+    for one in (one for one in spec.services if one.name in wanted):
+        for name in _names(one) & wanted[one.name]:
+            owners.setdefault(name, []).append(one)
+    for former in now.services:
+        for name in sorted(had[former.name] - wanted.get(former.name, set())):
+            for later in owners.get(name, ()):
+                is_beside = former.name in wanted and _networks(former) & _networks(later)
+                if is_beside or name not in had.get(later.name, ()):
+                    yield name, former.name, later.name
 
 
 def _names(service: ServiceSpec) -> set[str]:
     endpoints = service.task.container.networking.endpoints
     return {service.name, *(alias for one in endpoints for alias in one.aliases)}
+
+
+def _networks(service: ServiceSpec) -> set[str]:
+    return set(service.task.container.networks or (DEFAULT_NETWORK,))

@@ -1,6 +1,5 @@
 """`orbctl rollout`: shows the progress of a release and controls it."""
 
-import sys
 from typing import TYPE_CHECKING, cast
 
 import click
@@ -18,8 +17,9 @@ from cli.output import document_option, listing, print_document, print_views, si
 from cli.queries import KEPT_MAX, AppliedRelease, Query
 from cli.rollbacks import warn_of_rollback
 from cli.safe_output import outlast_readers
-from cli.scope import Scope, confirm, timeout_option, with_scope, yes_option
+from cli.scope import Scope, timeout_option, with_scope, yes_option
 from cli.screen import note
+from cli.side_effects import ask_or_warn_of, what_resumes
 from cli.suggestions import in_scope
 from orb.cluster import ReleaseView
 from orb.errors import Conflict, InvalidInput, NotFound
@@ -129,16 +129,9 @@ def resume(scope: Scope, *, name: str, detach: bool, timeout: float) -> None:
 def promote(scope: Scope, *, name: str, whole: bool, expected: int | None, yes: bool) -> None:
     """Approve the current step; the next one starts at once."""
     said = name and scope.run(lambda client: _other_steps(client, scope.environment, name))
-    _ask_or_warn(said, yes=yes)
+    ask_or_warn_of(said, yes=yes)
     wish = "finish" if whole else "promote"
     _change_rollout(scope, name, wish, "is promoted", "is already promoted", expected=expected)
-
-
-def _ask_or_warn(said: str, *, yes: bool) -> None:
-    if said and sys.stdin.isatty():
-        confirm(f"{said}.", yes=yes)
-    elif said:  # no refusal: scripts for the released command pass no -y
-        note(f"warning: {said}")
 
 
 def _change_rollout(
@@ -231,25 +224,11 @@ def restart(
             await wait_for_paused_release(
                 client, environment, found[0].app, services, None if detach else timeout
             )
-        _ask_or_warn(await _what_resumes(client, environment, found[0].app), yes=yes)
+        ask_or_warn_of(await what_resumes(client, environment, found[0].app), yes=yes)
         applied = await client.restart(environment, found[0].app, services, reason)
         await report_and_wait(client, environment, [applied], None if detach else timeout, output)
 
     scope.run(work)
-
-
-async def _what_resumes(client: "Client", environment: str, app: str) -> str:
-    """A message if the next release continues one that is paused; else empty."""
-    query = Query(kind="rollouts", environment=environment, app=app)
-    views = cast("tuple[RolloutView, ...]", await client.get(query))
-    if not (paused := [view for view in views if view.status == "paused"]):
-        return ""
-    held = ", ".join(view.service for view in paused if view.old or view.updated < view.desired)
-    what = f", and rolls out the new version of {held}" if held else ""
-    return (
-        f"this also resumes the paused release {paused[0].release} of {app}{what}; if that is "
-        f"bad, undo it first (`orbctl rollout history {app}` shows the releases)"
-    )
 
 
 async def _note_service_of_same_name(client: "Client", environment: str, app: str) -> None:

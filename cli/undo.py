@@ -19,6 +19,7 @@ from cli.queries import Query, Unsupported
 from cli.rollout import check_expected
 from cli.scope import Scope, timeout_option, with_scope
 from cli.screen import note
+from cli.side_effects import ask_or_warn_of, what_resumes, what_runs_again
 from cli.undo_questions import Target, ask_or_warn, refuse_after_failed_apply, target_of
 from orb.errors import Conflict, InvalidInput, NotFound, OrbError
 
@@ -106,7 +107,7 @@ def undo(
 
     async def work(client: "Client") -> None:
         seconds = None if detach else timeout
-        await wait_for_paused_release(client, environment, target.app, target.services, seconds)
+        await _mind_other_services(client, environment, target, seconds, yes=yes)
         late = not no_fetch and await _fetch(client, scope, target, number, secrets=with_secrets)
         seen = target.current.number if target.current and (number is None or late) else expected
         with _too_old_for(target.services), _explain_overtaken(target):
@@ -122,6 +123,15 @@ def undo(
         await report_and_wait(client, environment, [applied], seconds, output)
 
     scope.run(work)
+
+
+async def _mind_other_services(
+    client: "Client", environment: str, target: Target, seconds: float | None, *, yes: bool
+) -> None:
+    """If only some services are undone, wait for the others, and say what happens to them."""
+    await wait_for_paused_release(client, environment, target.app, target.services, seconds)
+    for effect in (what_resumes, what_runs_again) if target.services else ():
+        ask_or_warn_of(await effect(client, environment, target.app, target.services), yes=yes)
 
 
 async def _plan(

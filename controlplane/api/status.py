@@ -35,12 +35,14 @@ from controlplane.reconcilers.survey import Survey
 from controlplane.state.forgotten import how_to_return
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.last_tasks import has_worked
+from controlplane.state.lost_work import is_awaited
 from controlplane.state.node_names import why_refused
 from controlplane.state.tables import Replica, Service
 from orb.cluster import ServerView, ServiceView, StatusView
 from orb.ids import AppKey, Millis, ServiceKey
 from orb.lifecycle import Availability, NodeStatus, ReleaseStatus, TaskState
 from orb.resources import Resources
+from orb.spec import Condition
 
 PROBLEMS_MAX: Final = 50
 """Problems in one answer; the rest are counted."""
@@ -238,7 +240,8 @@ def _fails_repeatedly(look: Look, view: ServiceView) -> str:
 def _only_works(look: Look, service: Service, replica: Replica) -> bool:
     """Whether it is a worker whose last tasks have all ended after their work."""
     ended = [task for task in look.state.tasks_in(replica.key) if task.since in replica.failures]
-    is_server = service.spec.task.ports or service.spec.ingress
+    is_called = is_awaited(look.state, service, Condition.HEALTHY)
+    is_server = service.spec.task.ports or service.spec.ingress or is_called
     return bool(ended) and not is_server and all(map(has_worked, ended))
 
 

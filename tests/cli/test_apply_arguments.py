@@ -376,3 +376,21 @@ def test_scaling_to_zero_in_a_pause_waits_for_the_stop(orbctl, cluster, monkeypa
     paused = a_release_view(2, status="paused", paused_by="user:ann", failed_replica="")
     cluster.releases, cluster.services = [paused], [a_service_view()]
     assert (orbctl("scale", "shop.web=0").exit_code, awaited) == (3, [("shop", {"web"})])
+
+
+@pytest.mark.parametrize("words", [("apply", "--no-deps", "web"), ("undo", "shop", "web")])
+@pytest.mark.parametrize("held", ["api", "web"])
+def test_a_change_of_one_service_says_that_it_resumes_another(orbctl, cluster, words, held) -> None:
+    changes = ("api: image a -> b", "web: image a -> b")
+    paused = a_release_view(3, status="paused", paused_by="user:ann", changes=changes)
+    cluster.description.releases.insert(0, to_message(paused, types_pb2.ReleaseView))
+    cluster.description.releases[1].current = False
+    cluster.releases, cluster.services = [paused], [a_service_view()]
+    numbers = {"release": 3, "desired": 2, "updated": 1, "old": 1}
+    cluster.rollouts = [
+        RolloutView(
+            environment="default", app="shop", service=held, status="paused", phase="", **numbers
+        )
+    ]
+    said = orbctl(*words, "-d").stderr
+    assert ("resumes the paused release 3 of shop, and rolls out" in said) == (held == "api"), said

@@ -19,7 +19,7 @@ from orb.v1.control_pb2 import ApplyRequest
 from orb.validate import check
 from orb.wire import to_message
 from tests.cli.conftest import Orbctl
-from tests.cli.fake_control import FakeCluster, a_service_view
+from tests.cli.fake_control import FakeCluster, a_release_view, a_service_view
 
 MANIFEST = """
 name: shop
@@ -441,6 +441,9 @@ def test_the_name_that_a_kept_tool_links_does_not_move_without_it(tmp_path: Path
     seen, after = Seen(1, before, (ended("dump"),)), loaded(tmp_path, MOVES.replace("TO", "new"))
     with pytest.raises(InvalidInput, match="would lead to new, but dump of a disabled profile"):
         with_other_services(seen, after.app, after, keep=False)
+    after = selected(after, ["web"], with_needs=True)
+    with pytest.raises(InvalidInput, match="would lead to new, but dump of a disabled profile"):
+        with_other_services(seen, after.app, after, keep=False, only=True)
     after = loaded(tmp_path, MOVES.replace("TO", "new").replace("old:", "new:", 1))
     assert (
         with_other_services(seen, after.app, after, keep=False).services[1:] == after.app.services
@@ -450,9 +453,29 @@ def test_the_name_that_a_kept_tool_links_does_not_move_without_it(tmp_path: Path
 def test_an_apply_of_one_service_warns_if_another_keeps_a_moved_name(tmp_path, capsys) -> None:
     before = loaded(tmp_path, MOVES.replace("TO", "old")).app
     after = selected(loaded(tmp_path, MOVES.replace("TO", "new")), ["web"], with_needs=True)
-    with_other_services(Seen(1, before), after.app, after, keep=False, only=True)
+    both = with_other_services(Seen(1, before), after.app, after, keep=False, only=True)
     warning = "warning: the name database leads to new and still to old: apply that too"
     assert warning in capsys.readouterr().err.splitlines()
+    after = loaded(tmp_path, MOVES.replace("TO", "new"))
+    assert with_other_services(Seen(2, both), after.app, after, keep=False) == after.app
+
+
+def test_a_kept_service_with_a_moved_name_gets_a_warning_once(tmp_path, capsys) -> None:
+    before = loaded(tmp_path, MOVES.replace("TO", "old")).app
+    text = MOVES.replace("TO", "new").replace("old: {", "old: {profiles: [former], ")
+    after = loaded(tmp_path, text)
+    for _ in range(2):
+        before = with_other_services(Seen(1, before), after.app, after, keep=False)
+    assert capsys.readouterr().err.count("leads to new and still to old") == 1
+
+
+def test_an_undo_of_one_service_names_the_finished_tasks_that_follow_it(
+    orbctl: Orbctl, cluster: FakeCluster, home: Path
+) -> None:
+    describe(cluster, loaded(home / "project", FOLLOWS, "tools").app, ended("wipe"), ended("seed"))
+    cluster.releases, cluster.services = [a_release_view()], [a_service_view("db")]
+    warning = "warning: this also runs wipe again, because of `restart: true` in `depends_on`"
+    assert warning in orbctl("undo", "shop", "db", "-d").stderr.splitlines()
 
 
 def test_the_link_of_a_tool_that_never_ran_keeps_no_name_on_its_former_service(
