@@ -76,7 +76,8 @@ class Runner:
             self._wanted = wanted
             self._changed.set()
         if assignment is not None and assignment != self._assignment:
-            if assignment.keep_unhealthy is not self._assignment.keep_unhealthy:
+            needs_others = not self._prepared and assignment.fillers != self._assignment.fillers
+            if needs_others or assignment.keep_unhealthy is not self._assignment.keep_unhealthy:
                 self._changed.set()
             self._record.assign(assignment)
 
@@ -165,17 +166,16 @@ class Runner:
         await self._get_image_of(self._assignment)
         for filler in await self._tools.runtime.fillers(self._assignment):
             replica = self._assignment.replica._replace(service=filler.service)
-            try:
-                await self._get_image_of(
-                    replace(self._assignment, replica=replica, spec=filler.spec)
-                )
-            except RuntimeFailure as failure:
-                failure.args = (f"its new volume needs the image of {filler.service}: {failure}",)
-                raise
+            other = replace(self._assignment, replica=replica, spec=filler.spec)
+            await self._get_image_of(other, f"its new volume needs the image of {filler.service}: ")
 
-    async def _get_image_of(self, assignment: Assignment) -> None:
-        await self._tools.images.have(assignment, self._record.say)
-        await self._tools.runtime.prepare(assignment)
+    async def _get_image_of(self, assignment: Assignment, why: str = "") -> None:
+        try:
+            await self._tools.images.have(assignment, lambda said: self._record.say(why + said))
+            await self._tools.runtime.prepare(assignment)
+        except RuntimeFailure as failure:
+            failure.args = (f"{why}{failure}",)
+            raise
 
     def blocks(
         self, other: Assignment, shared: Sequence[str], own: Sequence[Self], seen: Running | None

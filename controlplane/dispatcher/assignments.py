@@ -12,6 +12,7 @@ from controlplane.dispatcher.paths_to_make import PathsToMake
 from controlplane.routing.awaited_ports import NO_PORT, Awaited, awaited_by
 from controlplane.state import borrowed_folders, environments, fillers, replicas, sole_writers
 from controlplane.state.tables import State, Task
+from orb.fillers import Filler
 from orb.ids import Millis, NodeName, ServiceKey, TaskId
 from orb.lifecycle import Desired, TaskState
 from orb.work import Assignment, NodeFacts, Report
@@ -60,15 +61,24 @@ class Withheld:
 
 @dataclass(slots=True)
 class Awaiting:
-    """The tasks of a node that wait for the port of an ingress, which may change meanwhile."""
+    """The tasks of a node that wait for the port of an ingress, or for the images of other
+    services. Both may change meanwhile."""
 
     told: dict[TaskId, Awaited] = field(default_factory=dict)
+    images: dict[TaskId, tuple[Filler, ...]] = field(default_factory=dict)
 
     def changed(self, tasks: Wanted, state: State) -> list[TaskId]:
         """Those of the *tasks* that now wait for something else than at the last call."""
         now = {task: awaited_by(state, state.tasks[task]) for task in tasks}
         before, self.told = self.told, {task: one for task, one in now.items() if one.port}
-        return [task for task, one in now.items() if one != before.get(task, NO_PORT)]
+        ports = [task for task, one in now.items() if one != before.get(task, NO_PORT)]
+        return [*ports, *self._with_other_images(tasks, state)]
+
+    def _with_other_images(self, tasks: Wanted, state: State) -> list[TaskId]:
+        early = (task for task in tasks if state.tasks[task].state <= TaskState.PREPARING)
+        now = {task: fillers.of_assignment(state, state.tasks[task]) for task in early}
+        before, self.images = self.images, {task: some for task, some in now.items() if some}
+        return [task for task, some in now.items() if some != before.get(task, some)]
 
 
 def wanted(

@@ -277,12 +277,7 @@ class Images:
         if task is None or task.node != node or task.desired is not Desired.RUN:
             return
         key, image = (need.pin, node), _name_for(self._state, task, need.pin)
-        if not need.pin or key in self._needs:
-            return
-        if not image and self._state.spec_of(task).local_volumes:
-            why = "a later release has replaced it"  # the next task is told the new one
-            self._say(node, pb.ServerMessage(no_image=pb.NoImage(pin=need.pin, why=why)))
-        elif image and len(self._needs) < NEEDS_MAX:
+        if need.pin and image and key not in self._needs and len(self._needs) < NEEDS_MAX:
             self._needs[key] = _Need(image)
             self._wake.set()
 

@@ -362,7 +362,7 @@ class Sessions:
 
     def sweep(self, state: State, now_s: float, patience: int = 1) -> None:
         """End silent sessions, and those of removed nodes. Release the output of reaped tasks, and
-        follow the ingress of tasks that start."""
+        follow what tasks wait for while they start."""
         silent_s = SILENT_S_MAX * patience
         for session in self._of_node.values():
             is_known = session.node in state.nodes
@@ -371,6 +371,6 @@ class Sessions:
                 session.end(Unavailable(f"nothing heard for {silent_s:.0f} s"))
             elif is_removed or is_forgotten(state, session.node, session.certified.at):
                 session.end(Unavailable(f"{session.node} was removed from the cluster"))
-            elif session.must_clear(state) or session.awaiting.told:
+            elif session.must_clear(state) or session.awaiting.told or session.awaiting.images:
                 session.look_again()
             session.registered = is_known

@@ -8,6 +8,8 @@ these would write first, and the files of its image would never arrive.
 from collections.abc import Mapping, Sequence
 from graphlib import CycleError, TopologicalSorter
 
+from controlplane.state.former_revisions import last_done
+from controlplane.state.lost_work import is_awaited
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Service, State, Task
 from orb.fillers import Filler
@@ -22,12 +24,28 @@ def of_assignment(state: State, task: Task) -> tuple[Filler, ...]:
     volumes, services = _neighbours(state, task)
     waiting = (Filler.of(one.key.service, one.spec.task) for one in services if not one.is_open)
     awaited = {volume for one in waiting for volume in one.folders if volume in volumes}
-    return _fillers(state, task, awaited, _in_order(services)) if awaited else ()
+    if not (awaited and _may_wait(state, task, volumes)):
+        return ()
+    return _fillers(state, task, awaited, _in_order(services))
 
 
 def possible(state: State, task: Task) -> tuple[Filler, ...]:
     """All fillers that its node may have been told, unless a release has changed them."""
     return _fillers(state, task, *_neighbours(state, task))
+
+
+def _may_wait(state: State, task: Task, volumes: set[str]) -> bool:
+    """Whether nothing is down while it waits for other images: a server may have stopped for it."""
+    key = task.replica.owner
+    if (service := state.services.get(key)) is None:
+        return False
+    good = last_done(state, key.owner, state.apps[key.owner].release + 1)
+    if good is None or service.spec.is_job or is_awaited(state, service):
+        return True
+    before = good.spec.services
+    return all(
+        one.name != key.service and volumes.isdisjoint(one.task.local_volumes) for one in before
+    )
 
 
 def _neighbours(state: State, task: Task) -> tuple[set[str], list[Service]]:
@@ -49,7 +67,10 @@ def _fillers(
         and task.node is not None
         and nodes.suits(one.spec.task.placement, task.node)
     )
-    return tuple(one for one in found if one.folders)
+    first: dict[object, Filler] = {}
+    for one in (one for one in found if one.folders):
+        first.setdefault((one.image, one.image_digest, one.platform, *one.folders.items()), one)
+    return tuple(first.values())
 
 
 def _in_order(services: Sequence[Service]) -> Sequence[Service]:

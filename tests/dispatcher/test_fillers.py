@@ -12,6 +12,7 @@ from orb.fillers import Filler
 from orb.images import login_name
 from orb.lifecycle import Desired, TaskState
 from orb.spec import Condition, Dependency, Mount, MountKind, Placement, VolumeSpec
+from orb.work import Report
 from tests.agent.fake_images import FakeImages
 from tests.dispatcher.test_images import ARCHIVE, PIN, apply, ready, told
 from tests.factories import a_service_spec, an_app_spec
@@ -34,6 +35,10 @@ def user(name, *after, image="", pin="", mount=None, **more):
 
 def filler(name):
     return Filler(service=name, image=f"{name}:1", folders={"files": f"/{name}"})
+
+
+def an_app(*services):
+    return replace(an_app_spec(*services), volumes=(VolumeSpec(name="files"),))
 
 
 def before_any_start(*services):
@@ -76,6 +81,50 @@ def test_a_task_that_starts_again_needs_no_other_image():
     assert fillers_of(toy, first) == ()
 
 
+def test_an_image_is_named_once_for_a_folder():
+    same = {"image": "a:1", "mount": {"target": "/a"}}
+    found = before_any_start(user("step"), user("a", "step"), user("b", "step", **same))
+    assert fillers_of(*found) == (filler("a"),)
+
+
+@pytest.mark.parametrize(
+    ("before", "until", "wanted"),
+    [
+        (user("step", mounts=()), Condition.HEALTHY, ()),
+        (user("renamed"), Condition.HEALTHY, ()),
+        (user("other", mounts=()), Condition.HEALTHY, (filler("web"),)),
+        (user("step", mounts=()), Condition.COMPLETED, (filler("web"),)),
+    ],
+)
+def test_a_server_that_has_stopped_for_its_update_waits_for_no_other_image(before, until, wanted):
+    toy = Toy(nodes=1)
+    toy.apply_app(before)
+    toy.run(30)
+    toy.behaviour = lambda task: Report(task=task.id, state=TaskState.PREPARING)
+    web = user("web", depends_on=(Dependency(service="step", condition=until),))
+    toy.apply_app(user("step"), web)
+    toy.run(30)
+    (task,) = (one for one in toy.state.tasks.values() if one.state is TaskState.PREPARING)
+    assert fillers_of(toy, task) == wanted
+
+
+def test_a_task_waits_no_longer_for_an_image_that_a_release_has_withdrawn(tmp_path, monkeypatch):
+    async def all_are_new(_, task):
+        return task.fillers
+
+    monkeypatch.setattr(FakeRuntime, "fillers", all_are_new)
+    waits = "its new volume needs the image of web: waiting for the image app:v1 from another node"
+
+    async def story(served, _):
+        await apply(served, an_app(user("step"), user("web", "step", image="app:v1", pin=PIN)))
+        await until(lambda: [one.message for one in served.state.tasks.values()] == [waits])
+        await apply(served, an_app(user("step"), user("web", "step")))
+        await until(lambda: ready(served, 2))
+        return len(served.state.tasks)
+
+    assert told(tmp_path, story, n1=FakeImages()) == 2
+
+
 def test_the_node_gets_only_the_logins_of_those_images():
     web = user("web", "step", image="web.example/web:1")
     toy, task = before_any_start(user("step"), web, user("db", image="db.example/db:1", mounts=()))
@@ -102,7 +151,7 @@ def test_the_image_comes_from_another_node_before_the_step_starts(tmp_path, monk
     async def story(served, _):
         on_n2 = Placement(constraints=("node.hostname == n2",))
         step, web = user("step", placement=on_n2), user("web", "step", image="app:v1", pin=PIN)
-        await apply(served, replace(an_app_spec(step, web), volumes=(VolumeSpec(name="files"),)))
+        await apply(served, an_app(step, web))
         await until(lambda: ready(served, 2))
 
     told(tmp_path, story, n1=FakeImages(app=ARCHIVE), n2=FakeImages())
