@@ -114,7 +114,12 @@ def with_other_services(
         spec = without_missing_dependencies(spec)
     if seen.spec is None:
         return spec
-    return with_held_defaults(spec, seen.spec, loaded.reserving, loaded.stated_modes)
+    return _as_held(spec, seen.spec, loaded)
+
+
+def _as_held(spec: AppSpec, now: AppSpec, loaded: "Loaded") -> AppSpec:
+    scripts = loaded.given.run_by_all
+    return with_held_defaults(spec, now, loaded.reserving, loaded.stated_modes, scripts)
 
 
 def _with_others(seen: Seen, spec: AppSpec, loaded: "Loaded", *, keep: bool) -> AppSpec:
@@ -133,12 +138,12 @@ def _with_others(seen: Seen, spec: AppSpec, loaded: "Loaded", *, keep: bool) -> 
     idle = (view for view in seen.services if not view.running)
     ended = {view.name for view in idle if view.completed >= view.desired > 0}
     if tools := ended.intersection((loaded.whole or loaded).unselected):
-        held = with_held_defaults(whole, now, loaded.reserving, loaded.stated_modes)
+        held = _as_held(whole, now, loaded)
         again = repeated_tools(now, held, tools)
         others = tuple(one for one in now.services if one.name not in again)
         whole = with_services_of(replace(now, services=others))
     refuse_moved_links(now, whole, declared, loaded.unselected_links)
-    warn_of_names_left(now, whole, declared)
+    warn_of_names_left(now, whole, declared, loaded.unselected_links)
     there = {one.name for one in whole.services}
     names = [one.name for one in whole.services if one.name in loaded.unselected]
     if names:

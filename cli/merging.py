@@ -7,7 +7,12 @@ from typing import Any, Final, NamedTuple
 from orb.combined_specs import aligned, by_name, files_of, missing, volumes_of
 from orb.container import NetworkSpec
 from orb.contents import FileKind
-from orb.equivalent_specs import means_the_same, with_old_modes, with_old_reservation
+from orb.equivalent_specs import (
+    means_the_same,
+    with_old_folders,
+    with_old_modes,
+    with_old_reservation,
+)
 from orb.second_writers import is_likely_renamed, may_be_renamed, second_writers
 from orb.spec import AppSpec, ServiceSpec
 
@@ -87,11 +92,13 @@ def with_held_defaults(
     old: AppSpec,
     reserving: Collection[str],
     stated_modes: Collection[tuple[str, str]] = (),
+    run_by_all: Collection[str] = (),
 ) -> AppSpec:
-    """*new*, in which services whose tasks stay keep the former defaults of their CPU reservation
-    and of the permissions of their files. The new defaults would replace all these tasks.
+    """*new*, in which services whose tasks stay keep the former defaults of their CPU reservation,
+    their files and their sent folders. The new defaults would replace all these tasks.
 
-    *stated_modes* has the service and the path of each file with explicit permissions.
+    *stated_modes* has the service and the path of each file with explicit permissions,
+    and *run_by_all* the digests of the scripts that all users may execute.
     """
     known = by_name(as_declared(old).services)
     stored = {one.name for one in new.secrets if one.external}
@@ -104,7 +111,8 @@ def with_held_defaults(
         if before is None:
             return service
         kept = service if service.name in reserving else with_old_reservation(service, before)
-        kept = with_old_modes(kept, before, stated.get(service.name, ()))
+        kept = with_old_modes(kept, before, stated.get(service.name, ()), run_by_all)
+        kept = with_old_folders(kept, before)
         task = _without_stored(kept, stored).task
         if before.task.healthcheck_times is None:  # these servers do not store them
             task = replace(task, healthcheck_times=None)

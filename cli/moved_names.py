@@ -18,13 +18,13 @@ Links = Mapping[str, tuple[tuple[str, str], ...]]
 def links_to_keep(now: AppSpec, spec: AppSpec, links: Links) -> list[tuple[str, str]]:
     """The links whose names *spec* does not move. Those of services that no longer run count too:
     the linked service would be replaced for a lost name."""
-    moved = {(former, name) for name, former, _ in _moves(now, spec, spec)}
+    moved = {(former, name) for name, former, _ in _moves(now, spec, spec, links)}
     return sorted({each for some in links.values() for each in some} - moved)
 
 
 def refuse_moved_links(now: AppSpec, whole: AppSpec, declared: AppSpec, links: Links) -> None:
     """Raise InvalidInput if *whole* moves the name that one of its kept services links."""
-    for name, former, later in _moves(now, whole, declared):
+    for name, former, later in _moves(now, whole, declared, links):
         users = [one.name for one in whole.services if (former, name) in links.get(one.name, ())]
         if users:
             raise InvalidInput(
@@ -35,18 +35,22 @@ def refuse_moved_links(now: AppSpec, whole: AppSpec, declared: AppSpec, links: L
             )
 
 
-def warn_of_names_left(now: AppSpec, whole: AppSpec, declared: AppSpec) -> None:
+def warn_of_names_left(now: AppSpec, whole: AppSpec, declared: AppSpec, links: Links) -> None:
     """Warn if a service that *whole* keeps has a name that the *declared* app gives to another."""
     services = by_name(whole.services)
-    for name, former, later in _moves(now, whole, declared):
+    for name, former, later in _moves(now, whole, declared, links):
         if former in services and name in _names(services[former]):
             note(f"warning: the name {name} leads to {later} and still to {former}: apply that too")
 
 
-def _moves(now: AppSpec, spec: AppSpec, declared: AppSpec) -> Iterator[tuple[str, str, str]]:
+def _moves(
+    now: AppSpec, spec: AppSpec, declared: AppSpec, links: Links
+) -> Iterator[tuple[str, str, str]]:
     """Each name that a service has *now*, and that *spec* gives to another; then the two services.
     Not if both are *declared* with it, or have had it on separate networks. One that is not
-    declared may share the name on purpose, so it only counts when the other gains that."""
+    declared, or has it by *links* of a deployed service, may share the name on purpose, so it only
+    counts when the other gains that."""
+    linked = {each for one in now.services for each in links.get(one.name, ())}
     had, wanted = ({one.name: _names(one) for one in app.services} for app in (now, declared))
     owners: dict[str, list[ServiceSpec]] = {}
     for one in (one for one in spec.services if one.name in wanted):
@@ -54,8 +58,9 @@ def _moves(now: AppSpec, spec: AppSpec, declared: AppSpec) -> Iterator[tuple[str
             owners.setdefault(name, []).append(one)
     for former in now.services:
         for name in sorted(had[former.name] - wanted.get(former.name, set())):
+            is_left = former.name in wanted and (former.name, name) not in linked
             for later in owners.get(name, ()):
-                is_beside = former.name in wanted and _networks(former) & _networks(later)
+                is_beside = is_left and _networks(former) & _networks(later)
                 if is_beside or name not in had.get(later.name, ()):
                     yield name, former.name, later.name
 

@@ -7,11 +7,11 @@ release would succeed. This happens in another checkout, which lacks what Git ig
 import os
 from collections.abc import Container
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
 from cli.screen import note
 from orb.combined_specs import by_name
-from orb.contents import FOLDER_OPTIONS
 from orb.errors import InvalidInput
 from orb.spec import AppSpec, ContainerSpec, Mount, MountKind
 
@@ -22,14 +22,16 @@ def refuse_emptied_folders(now: AppSpec, spec: AppSpec, not_sent: Container[str]
     running = by_name(now.services)
     for service in (one for one in spec.services if one.name in running):
         had = running[service.name].task.container
+        kept = {one.target for one in service.task.container.files}
+        had = replace(had, files=tuple(one for one in had.files if one.target not in kept))
         for mount in service.task.container.mounts:
             if mount.kind is MountKind.BIND and mount.source in not_sent:
                 _check(service.name, mount, had)
 
 
 def _check(service: str, mount: Mount, had: ContainerSpec) -> None:
-    is_file = any(one.target == mount.target for one in had.files)
-    if not (is_file or had.tmpfs.get(mount.target) == FOLDER_OPTIONS):
+    was_mounted = any(one.target == mount.target for one in had.mounts)
+    if was_mounted or not any(Path(one.target).is_relative_to(mount.target) for one in had.files):
         _warn_of_other_path(service, mount, had)
         return
     loses = f"{service} would lose what was sent to {mount.target}: {mount.source}"

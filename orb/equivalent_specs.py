@@ -28,19 +28,38 @@ def with_old_reservation(new: ServiceSpec, old: ServiceSpec | None) -> ServiceSp
 held_as = with_old_reservation  # the former name
 
 
-def with_old_modes(new: ServiceSpec, old: ServiceSpec, stated: Collection[str]) -> ServiceSpec:
+def with_old_modes(
+    new: ServiceSpec, old: ServiceSpec, stated: Collection[str], run_by_all: Collection[str] = ()
+) -> ServiceSpec:
     """*new* with the former default permissions of the files of *old*, which let nobody write, and
-    maybe only some run a script. *stated* has the paths of files whose permissions are explicit."""
+    maybe only some run a script. *stated* has the paths of files whose permissions are explicit,
+    and *run_by_all* the digests of scripts that a person has opened to all."""
     modes, container = _usual_modes(old.task.container), new.task.container
 
     def kept(file: Grant) -> Grant:
         former = modes.get(file.target, file.mode)
-        is_script = file.mode == _SCRIPT_MODE and former & EXECUTABLE
+        is_script = (
+            file.mode == _SCRIPT_MODE and former & EXECUTABLE and file.digest not in run_by_all
+        )
         is_kept = (is_script or former == file.mode & ~OWNER_WRITES) and file.target not in stated
         return replace(file, mode=former) if is_kept else file
 
     container = replace(container, files=tuple(map(kept, container.files)))
     return replace(new, task=replace(new.task, container=container))
+
+
+def with_old_folders(new: ServiceSpec, old: ServiceSpec) -> ServiceSpec:
+    """*new* in which the folders that the first release has sent to *old* still show the files of
+    the image. That release is known by its permissions of files."""
+    container, before = new.task.container, old.task.container
+
+    def is_added(path: str, options: str) -> bool:
+        files = [one for one in before.files if one.target.startswith(f"{path}/")]
+        is_old = bool(files) and not any(one.mode & OWNER_WRITES for one in files)
+        return options == FOLDER_OPTIONS and path not in before.tmpfs and is_old
+
+    tmpfs = {path: how for path, how in container.tmpfs.items() if not is_added(path, how)}
+    return replace(new, task=replace(new.task, container=replace(container, tmpfs=tmpfs)))
 
 
 def _usual_modes(container: ContainerSpec) -> dict[str, int]:

@@ -39,10 +39,12 @@ def _may_wait(state: State, task: Task, volumes: set[str]) -> bool:
     key = task.replica.owner
     if (service := state.services.get(key)) is None:
         return False
-    good = last_done(state, key.owner, state.apps[key.owner].release + 1)
-    if good is None or service.spec.is_job or is_awaited(state, service):
+    if service.spec.is_job or is_awaited(state, service):
         return True
-    before = good.spec.services
+    if any(one.served_since for one in state.tasks_in(task.replica)):
+        return False
+    good = last_done(state, key.owner, state.apps[key.owner].release + 1)
+    before = good.spec.services if good else ()
     return all(
         one.name != key.service and volumes.isdisjoint(one.task.local_volumes) for one in before
     )

@@ -82,6 +82,8 @@ class Given:
     """The files of all declared secrets, also of those that no service uses."""
     secret_variables: set[str] = field(default_factory=set)
     """Likewise their variables."""
+    run_by_all: set[str] = field(default_factory=set)
+    """The digests of files that every user of this machine may execute."""
     not_sent: set[str] = field(default_factory=set)
     """Bound paths next to the manifest that stay paths of the nodes."""
 

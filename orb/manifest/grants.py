@@ -223,6 +223,7 @@ def _sent_with_app(path: Path, target: str, place: Place, context: Context) -> G
     kind = FileKind.SECRET if is_secret(path.name, content) else FileKind.CONFIG
     name, digest = context.given.carry(path, content, place, kind)
     uid, gid, mode = rights_of(path.stat(), os.getuid())
+    _note_script(path.stat(), digest, context)
     return Grant(kind=kind, name=name, digest=digest, target=target, uid=uid, gid=gid, mode=mode)
 
 
@@ -272,19 +273,28 @@ def _grant(kind: FileKind, item: Node, context: Context, service: str) -> Grant 
         target=target,
         uid=_number(found, "uid", context),
         gid=_number(found, "gid", context),
-        mode=_usual_mode(context.given.sources.get((kind, name))) if mode is None else mode,
+        mode=_usual_mode(context.given.sources.get((kind, name)), digest, context)
+        if mode is None
+        else mode,
     )
 
 
-def _usual_mode(source: Source | None) -> int:
+def _usual_mode(source: Source | None, digest: str, context: Context) -> int:
     """All users may read it. A file looks writable for its owner, and a script stays executable,
     as in Compose, which mounts the file itself."""
     if source is None or not source.path:
         return GRANT_MODE
     try:
-        return _mode_of_file(Path(source.path).stat())
+        status = Path(source.path).stat()
     except OSError:  # already reported
         return GRANT_MODE
+    _note_script(status, digest, context)
+    return _mode_of_file(status)
+
+
+def _note_script(status: os.stat_result, digest: str, context: Context) -> None:
+    if status.st_mode & EXECUTABLE == EXECUTABLE:
+        context.given.run_by_all.add(digest)
 
 
 def _number(found: Entries, name: str, context: Context) -> int:

@@ -1,5 +1,6 @@
 """The default permissions of a file let a program change its copy, and replace no running task."""
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -91,3 +92,21 @@ def test_a_script_keeps_the_mode_of_a_former_checkout(folder: Path, former: str)
     before = loaded(folder, manifest(former)).app
     assert sent(folder, manifest(former), manifest()) == before
     assert with_held_defaults(loaded(folder, manifest()).app, before, ()) == before
+
+
+def test_a_script_that_a_person_opens_to_all_is_a_change(folder: Path) -> None:
+    (folder / "site").chmod(0o755)
+    assert modes(sent(folder, manifest("0544"), manifest())) == [0o755, 0o444, 0o644]
+
+
+@pytest.mark.parametrize(("mode", "stays"), [(0o444, True), (0o644, False)])
+def test_a_folder_that_the_first_release_has_sent_is_no_change(folder: Path, mode, stays) -> None:
+    (folder / "html").mkdir()
+    (folder / "html" / "index").write_text("hello")
+    new = loaded(folder, "name: shop\nservices: {web: {image: w, volumes: ['./html:/srv:ro']}}")
+    (web,) = new.app.services
+    files = tuple(replace(one, mode=mode) for one in web.task.container.files)
+    task = replace(web.task, container=replace(web.task.container, tmpfs={}, files=files))
+    before = replace(new.app, services=(replace(web, task=task),))
+    found = with_other_services(Seen(1, before), new.app, new, keep=False)
+    assert found == (before if stays else new.app)

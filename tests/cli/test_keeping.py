@@ -498,3 +498,11 @@ def test_a_saved_plan_does_not_run_a_tool_again_that_was_added_after_it(
     refusal = pytest.raises(Conflict, match="this one would now run wipe again")
     with refusal if is_refused else nullcontext():
         assert _merged_request(request, Seen(1, base), now, Conflict("old")).expected_release == 2
+
+
+def test_a_name_that_a_tool_has_shared_from_the_start_stays(tmp_path: Path, capsys) -> None:
+    shares = "new: {networks: {default: {aliases: [database]}}, "
+    text = MOVES.replace(', links: ["TO:database"]', "").replace("new: {", shares)
+    before, after = loaded(tmp_path, text, "tools").app, loaded(tmp_path, text)
+    assert with_other_services(Seen(1, before), after.app, after, keep=False) == before
+    assert "warning" not in capsys.readouterr().err

@@ -9,6 +9,7 @@ from controlplane.dispatcher import logins
 from controlplane.dispatcher.assignments import assignment
 from controlplane.state.commands import SetSecret
 from orb.fillers import Filler
+from orb.ids import ReplicaKey
 from orb.images import login_name
 from orb.lifecycle import Desired, TaskState
 from orb.spec import Condition, Dependency, Mount, MountKind, Placement, VolumeSpec
@@ -16,7 +17,7 @@ from orb.work import Report
 from tests.agent.fake_images import FakeImages
 from tests.dispatcher.test_images import ARCHIVE, PIN, apply, ready, told
 from tests.factories import a_service_spec, an_app_spec
-from tests.reconcilers.settling import Toy
+from tests.reconcilers.settling import Toy, failed
 from tests.serving import until
 
 NFS = VolumeSpec(name="files", driver_opts={"type": "nfs", "o": "addr=nas", "device": ":/files"})
@@ -106,6 +107,17 @@ def test_a_server_that_has_stopped_for_its_update_waits_for_no_other_image(befor
     toy.run(30)
     (task,) = (one for one in toy.state.tasks.values() if one.state is TaskState.PREPARING)
     assert fillers_of(toy, task) == wanted
+
+
+def test_nor_does_one_whose_first_release_has_failed():
+    toy = Toy(nodes=1)
+    toy.behaviour = lambda task: failed(task) if task.replica.service == "bad" else None
+    toy.apply_app(user("step", mounts=()), user("bad", mounts=()))
+    toy.run(60)
+    toy.behaviour = lambda task: Report(task=task.id, state=TaskState.PREPARING)
+    toy.apply_app(user("step"), user("web", "step"))
+    toy.run(30)
+    assert fillers_of(toy, toy.state.tasks_in(ReplicaKey("default", "shop", "step", 1))[-1]) == ()
 
 
 def test_a_task_waits_no_longer_for_an_image_that_a_release_has_withdrawn(tmp_path, monkeypatch):
