@@ -12,12 +12,12 @@ from cli.kept_services import finished_services, running_services, with_kept, wi
 from cli.merging import clashes, merged, touched, with_held_defaults
 from cli.moved_names import links_to_keep, refuse_moved_links, warn_of_names_left
 from cli.older_servers import changed_parts, is_outdated, newer_parts, paused_by
+from cli.other_checkouts import check_checkout
 from cli.queries import AppliedRelease, Query, StillGoing, Unreachable
 from cli.screen import note
 from cli.second_writers import refuse_beside_unselected, refuse_second_writers
 from cli.side_effects import what_resumes
 from cli.unfinished_releases import others_under_way, own_under_way
-from cli.unsent_folders import refuse_emptied_folders
 from orb.combined_specs import missing
 from orb.errors import Conflict, InvalidInput, NotFound, Unavailable
 from orb.spec import AppSpec
@@ -102,7 +102,7 @@ def with_other_services(
     services keep former defaults. Raises InvalidInput; not for a second writer if the user has
     said that they *share* data."""
     if seen.spec is not None:
-        refuse_emptied_folders(seen.spec, spec, loaded.given.not_sent)
+        check_checkout(seen.spec, spec, loaded)
         spec = with_known_names(spec, seen.spec, loaded.given.attached)
     spec = _with_others(seen, spec, loaded, keep=keep or only)
     if seen.spec is not None and not share:

@@ -97,18 +97,20 @@ class EarlierBuilds:
         """The build, if it is foreign and new here. Warns if it replaces that of a colleague."""
         name = normal_name(question.image)
         runs = [one for one in self._running.values() if one.name == name]
-        if name not in self._settings or any(pin.is_same(one.digest) for one in runs):
+        others = [one for one in runs if not pin.is_same(one.digest)]
+        if name not in self._settings or (runs and not others):
             return None
         if (record := self._record(name, pin.digest)) is None:
             return None
-        if record.purpose != self._purpose:
+        if record.purpose != self._purpose and others == runs:
             differences = min(map(record.differences, self._settings[name]), key=len)
             usable = (one for one in runs if "@" in one.digest or one.suits(question))
             return _Foreign(self._named(record), differences, next(usable, None))
-        if pin.local and runs and not any(self._record(name, one.digest) for one in runs):
+        newer = [one for one in others if not self._record(name, one.digest)]
+        if pin.local and newer:
             note(
                 f"warning: {question.image}: the last build of this machine replaces "
-                f"{short(runs[0].digest)}, which was built elsewhere and may be newer; "
+                f"{short(newer[0].digest)}, which was built elsewhere and may be newer; "
                 "`apply --build` builds the present files"
             )
         return None

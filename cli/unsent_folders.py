@@ -12,6 +12,7 @@ from pathlib import Path
 
 from cli.screen import note
 from orb.combined_specs import by_name
+from orb.contents import CONTENT_BYTES_MAX
 from orb.errors import InvalidInput
 from orb.spec import AppSpec, ContainerSpec, Mount, MountKind
 
@@ -38,9 +39,10 @@ def _check(service: str, mount: Mount, had: ContainerSpec) -> None:
     if not os.path.exists(mount.source):  # noqa: PTH110 - it never raises
         remedy = "restore it, or write the absolute path if the nodes have it"
         raise InvalidInput(f"{loses} does not exist here", remedy=remedy)
-    if _is_emptied(Path(mount.source)):
+    is_file = any(one.target == mount.target for one in had.files)
+    if not is_file and _is_emptied(Path(mount.source)):
         note(f"warning: {service} loses what was sent to {mount.target}: {mount.source} is empty")
-    elif mount.create_host_path:
+    elif is_file or mount.create_host_path:
         raise InvalidInput(
             f"{loses} can no longer be sent with the app. That needs {_needs()}",
             remedy="correct the folder, add its files to the image, or copy them to the nodes and "
@@ -53,7 +55,8 @@ def _needs() -> str:
 
     return (
         f"`:ro` in all services, at most {FOLDER_FILES_MAX} files and {FOLDER_BYTES_MAX >> 20} "
-        "MiB, no link or unreadable file, and room among the other files of the app"
+        f"MiB, no file above {CONTENT_BYTES_MAX >> 10} KiB, no link or unreadable file, no folder "
+        "in place of a file, and room among the other files of the app"
     )
 
 

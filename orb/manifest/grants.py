@@ -32,6 +32,7 @@ from orb.validate.shapes import is_text
 SECRETS_FOLDER: Final = "/run/secrets/"
 OTHERS: Final = 0o077
 """The permission bits of all users but the owner."""
+_LFS_POINTER: Final = b"version https://git-lfs."
 FOLDER_FILES_MAX: Final = 100
 """Files in a folder that is attached to the app; a folder with more stays a path of the node."""
 FOLDER_BYTES_MAX: Final = 1024 * 1024
@@ -220,6 +221,9 @@ def _sent_with_app(path: Path, target: str, place: Place, context: Context) -> G
     content = context.files.content(path, place)
     if content is None:
         return None
+    if content.startswith(_LFS_POINTER):
+        message = f"{path.name} is only a pointer of Git LFS, and is sent as that"
+        context.problems.warn(place, message, "Run `git lfs pull`.")
     kind = FileKind.SECRET if is_secret(path.name, content) else FileKind.CONFIG
     name, digest = context.given.carry(path, content, place, kind)
     uid, gid, mode = rights_of(path.stat(), os.getuid())

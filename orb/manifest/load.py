@@ -1,5 +1,6 @@
 """Loads an app from files: read, parse, insert variables, merge, interpret, check."""
 
+import os
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -108,6 +109,10 @@ class Loaded:
     """Why the app may have services of other files; empty if nothing says so."""
     stated_modes: tuple[tuple[str, str], ...] = ()
     """The service and the path of each config and secret with a `mode`."""
+    lacks_file: str = ""
+    """The name of the file for the variables of the target environment, if it does not exist."""
+    usual_values: tuple[str, ...] = field(default=(), repr=False)
+    """Then the values from `.env`, which apply instead."""
 
     @property
     def remarks(self) -> tuple[Diagnostic, ...]:
@@ -177,7 +182,20 @@ def load(
         unselected_links=context.unselected_links,
         why_partial=partial,
         stated_modes=tuple(context.stated_modes),
+        lacks_file=(lacks := _lacking_file(folders, target_environment, environment)),
+        usual_values=_usual_values(variables, environment) if lacks else (),
     )
+
+
+def _lacking_file(folders: Sequence[Path], target: str, environment: Mapping[str, str]) -> str:
+    name = f".env.{target}"
+    is_expected = target != DEFAULT_ENVIRONMENT and not environment.get("COMPOSE_ENV_FILES")
+    return name if is_expected and not any(os.path.lexists(one / name) for one in folders) else ""
+
+
+def _usual_values(variables: Mapping[str, str], environment: Mapping[str, str]) -> tuple[str, ...]:
+    names = (name for name in variables if not (name in environment or name.startswith("COMPOSE_")))
+    return tuple(filter(None, map(variables.get, names)))
 
 
 def asked_name(environment: Mapping[str, str], target_environment: str, problems: Problems) -> str:

@@ -342,6 +342,9 @@ def test_only_the_build_of_a_colleague_is_replaced_with_a_warning(laptop: Laptop
     assert laptop.to_prod() == ([second], [warning])
     services_run(laptop.cluster, {"web": first})
     assert laptop.to_prod() == ([second], [])
+    add_service(laptop.home, f"worker: {{build: ., image: '{IMAGE}'}}")
+    services_run(laptop.cluster, {"web": RUNS, "worker": second})
+    assert laptop.to_prod() == ([second] * 2, [warning])
 
 
 @pytest.mark.parametrize("text", ["", "{", "1", "[[1]]", '[["a", "b", 1, "c", {}]]'])

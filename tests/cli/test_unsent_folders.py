@@ -54,6 +54,17 @@ def test_a_file_that_another_checkout_lacks_is_refused(html, bind):
         with_other_services(seen, after.app, after, keep=False)
 
 
+@pytest.mark.parametrize("change", [Path.mkdir, lambda path: path.write_bytes(b"x" * 600_000)])
+def test_so_is_a_file_that_has_become_too_large_or_a_folder(html, change):
+    bind = "./html/index:/srv:ro"
+    seen = Seen(1, site(html.parent, bind).app)
+    (html / "index").unlink()
+    change(html / "index")
+    after = site(html.parent, bind)
+    with pytest.raises(InvalidInput, match="can no longer be sent"):
+        with_other_services(seen, after.app, after, keep=False)
+
+
 def said_about(seen, after, capsys) -> str:
     assert with_other_services(seen, after.app, after, keep=False) == after.app
     return capsys.readouterr().err
