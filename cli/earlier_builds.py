@@ -43,6 +43,8 @@ class EarlierBuilds:
         self._at = at
         self._purpose = purpose
         self._running = running
+        self._selected = [running.get(one.name) for one in loaded.app.services]
+        """The running images of the services that the command changes."""
         self._records = read_records()
         self._settings: dict[str, list[Mapping[str, str]]] = {}
         """Those of the manifest, by the name of the image."""
@@ -106,7 +108,8 @@ class EarlierBuilds:
             differences = min(map(record.differences, self._settings[name]), key=len)
             usable = (one for one in runs if "@" in one.digest or one.suits(question))
             return _Foreign(self._named(record), differences, next(usable, None))
-        newer = [one for one in others if not self._record(name, one.digest)]
+        replaced = (one for one in others if one in self._selected)
+        newer = [one for one in replaced if not self._record(name, one.digest)]
         if pin.local and newer:
             note(
                 f"warning: {question.image}: the last build of this machine replaces "

@@ -9,6 +9,7 @@ from orb.container import NetworkSpec
 from orb.contents import FileKind
 from orb.equivalent_specs import (
     means_the_same,
+    with_old_devices,
     with_old_folders,
     with_old_modes,
     with_old_reservation,
@@ -100,7 +101,7 @@ def with_held_defaults(
     *stated_modes* has the service and the path of each file with explicit permissions,
     and *run_by_all* the digests of the scripts that all users may execute.
     """
-    known = by_name(as_declared(old).services)
+    new, known = with_old_devices(new, old), by_name(as_declared(old).services)
     stored = {one.name for one in new.secrets if one.external}
     stated: dict[str, list[str]] = {}
     for name, path in stated_modes:
@@ -112,7 +113,7 @@ def with_held_defaults(
             return service
         kept = service if service.name in reserving else with_old_reservation(service, before)
         kept = with_old_modes(kept, before, stated.get(service.name, ()), run_by_all)
-        kept = with_old_folders(kept, before)
+        kept = with_old_folders(kept, before, stated.get(service.name, ()))
         task = _without_stored(kept, stored).task
         if before.task.healthcheck_times is None:  # these servers do not store them
             task = replace(task, healthcheck_times=None)

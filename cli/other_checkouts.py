@@ -14,6 +14,8 @@ if TYPE_CHECKING:
 
 NAMED_MAX: Final = 5
 """Variables and secrets that one warning names."""
+PART_CHARACTERS_MIN: Final = 6
+"""A shorter value of `.env`, such as `1`, is part of many others by chance."""
 _ALL_READ: Final = 0o004
 
 
@@ -26,7 +28,7 @@ def check_checkout(now: AppSpec, spec: AppSpec, loaded: "Loaded") -> None:
         old, new = running[service.name].task.container, service.task.container
         found |= dict.fromkeys(_from_usual_file(old, new, loaded))
         for path, owner in _closed_files(old, new):
-            if (service.name, path) not in loaded.stated_modes:
+            if all(path != stated for _, stated in loaded.stated_modes):  # also by `volumes_from`
                 note(
                     f"warning: all users of {service.name} could read {path}, but now only user "
                     f"{owner} can: the file is private, and you do not own it, as with `sudo`"
@@ -43,13 +45,17 @@ def _from_usual_file(old: ContainerSpec, new: ContainerSpec, loaded: "Loaded") -
     """The variables and files that change to a value which the environment could override."""
     for name, value in new.environment.items():
         is_changed = old.environment.get(name, value) != value
-        if is_changed and any(usual in value for usual in loaded.usual_values):
+        if is_changed and any(_holds(value, usual) for usual in loaded.usual_values):
             yield name
     before = {one.target: one.digest for one in old.files}
     for one in (one for one in new.files if before.get(one.target, one.digest) != one.digest):
         contents = (usual.encode(errors="surrogateescape") for usual in loaded.usual_values)
         if one.digest in map(digest_of, contents):
             yield f"the {one.kind.word} {one.name}"
+
+
+def _holds(value: str, usual: str) -> bool:
+    return value == usual or (len(usual) >= PART_CHARACTERS_MIN and usual in value)
 
 
 def _closed_files(old: ContainerSpec, new: ContainerSpec) -> Iterator[tuple[str, int]]:

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from cli.screen import note
 from orb.combined_specs import by_name
-from orb.contents import CONTENT_BYTES_MAX
+from orb.contents import CONTENT_BYTES_MAX, FOLDER_OPTIONS
 from orb.errors import InvalidInput
 from orb.spec import AppSpec, ContainerSpec, Mount, MountKind
 
@@ -31,23 +31,32 @@ def refuse_emptied_folders(now: AppSpec, spec: AppSpec, not_sent: Container[str]
 
 
 def _check(service: str, mount: Mount, had: ContainerSpec) -> None:
-    was_mounted = any(one.target == mount.target for one in had.mounts)
-    if was_mounted or not any(Path(one.target).is_relative_to(mount.target) for one in had.files):
+    is_file = any(one.target == mount.target for one in had.files)
+    if not (is_file or _has_sent_folder(had, mount.target)):
         _warn_of_other_path(service, mount, had)
         return
     loses = f"{service} would lose what was sent to {mount.target}: {mount.source}"
     if not os.path.exists(mount.source):  # noqa: PTH110 - it never raises
         remedy = "restore it, or write the absolute path if the nodes have it"
         raise InvalidInput(f"{loses} does not exist here", remedy=remedy)
-    is_file = any(one.target == mount.target for one in had.files)
     if not is_file and _is_emptied(Path(mount.source)):
         note(f"warning: {service} loses what was sent to {mount.target}: {mount.source} is empty")
     elif is_file or mount.create_host_path:
+        first = "correct the folder" if mount.read_only else "add `:ro` if the app only reads it"
         raise InvalidInput(
             f"{loses} can no longer be sent with the app. That needs {_needs()}",
-            remedy="correct the folder, add its files to the image, or copy them to the nodes and "
-            "write the absolute path",
+            remedy=f"{first}, add its files to the image, or copy them to the nodes and write the "
+            "absolute path",
         )
+
+
+def _has_sent_folder(had: ContainerSpec, folder: str) -> bool:
+    """Release 0.1 has no tmpfs there, but only configs with the names of their files."""
+    if had.tmpfs.get(folder) == FOLDER_OPTIONS:
+        return True
+    below = (one for one in had.files if Path(one.target).is_relative_to(folder))
+    is_sent = any(one.name.startswith(Path(one.target).name) for one in below)
+    return is_sent and all(one.target != folder for one in had.mounts)
 
 
 def _needs() -> str:

@@ -3,10 +3,19 @@ service."""
 
 from collections.abc import Collection
 from dataclasses import replace
+from posixpath import normpath
 from typing import Final
 
 from orb.contents import EXECUTABLE, FOLDER_OPTIONS, GRANT_MODE, OWNER_WRITES, Grant
-from orb.spec import DEFAULT_RESERVATION, IDLE_RESERVATION, ContainerSpec, ServiceSpec, TaskSpec
+from orb.spec import (
+    DEFAULT_RESERVATION,
+    IDLE_RESERVATION,
+    AppSpec,
+    ContainerSpec,
+    ServiceSpec,
+    TaskSpec,
+    VolumeSpec,
+)
 
 KEYS_KNOWN: Final = 1
 """The version of specs that a program supports which applies apps. 0: that of the first release;
@@ -48,18 +57,46 @@ def with_old_modes(
     return replace(new, task=replace(new.task, container=container))
 
 
-def with_old_folders(new: ServiceSpec, old: ServiceSpec) -> ServiceSpec:
+def with_old_folders(new: ServiceSpec, old: ServiceSpec, stated: Collection[str]) -> ServiceSpec:
     """*new* in which the folders that the first release has sent to *old* still show the files of
-    the image. That release is known by its permissions of files."""
+    the image. That release is known by its permissions of files that are not *stated*."""
     container, before = new.task.container, old.task.container
 
     def is_added(path: str, options: str) -> bool:
         files = [one for one in before.files if one.target.startswith(f"{path}/")]
-        is_old = bool(files) and not any(one.mode & OWNER_WRITES for one in files)
+        is_old = bool(files) and not any(
+            one.mode & OWNER_WRITES for one in files if one.target not in stated
+        )
         return options == FOLDER_OPTIONS and path not in before.tmpfs and is_old
 
     tmpfs = {path: how for path, how in container.tmpfs.items() if not is_added(path, how)}
     return replace(new, task=replace(new.task, container=replace(container, tmpfs=tmpfs)))
+
+
+def with_old_devices(new: AppSpec, old: AppSpec) -> AppSpec:
+    """*new* whose volumes keep the notation of their folder in *old*, such as `/srv/pg/`. The first
+    release has stored it as written, and other options would mean another volume."""
+    had = {one.name: one.driver_opts.get("device", "") for one in old.volumes}
+
+    def kept(volume: VolumeSpec) -> VolumeSpec:
+        device, former = volume.driver_opts.get("device"), had.get(volume.name, "")
+        if not former.startswith("/") or former == device or normpath(former) != device:
+            return volume
+        return replace(volume, driver_opts={**volume.driver_opts, "device": former})
+
+    def with_mounts(service: ServiceSpec) -> ServiceSpec:
+        container = service.task.container
+        mounts = tuple(
+            replace(one, volume=one.volume and kept(one.volume)) for one in container.mounts
+        )
+        return replace(
+            service, task=replace(service.task, container=replace(container, mounts=mounts))
+        )
+
+    volumes = tuple(map(kept, new.volumes))
+    if volumes == new.volumes:
+        return new
+    return replace(new, volumes=volumes, services=tuple(map(with_mounts, new.services)))
 
 
 def _usual_modes(container: ContainerSpec) -> dict[str, int]:

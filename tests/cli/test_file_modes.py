@@ -8,6 +8,8 @@ import pytest
 from cli.apply_release import Seen, with_other_services
 from cli.merging import with_held_defaults
 from orb.spec import AppSpec
+from orb.v1 import types_pb2
+from orb.wire import to_message, to_record
 from tests.cli.test_keeping import loaded
 
 MANIFEST = """
@@ -108,5 +110,20 @@ def test_a_folder_that_the_first_release_has_sent_is_no_change(folder: Path, mod
     files = tuple(replace(one, mode=mode) for one in web.task.container.files)
     task = replace(web.task, container=replace(web.task.container, tmpfs={}, files=files))
     before = replace(new.app, services=(replace(web, task=task),))
+    found = with_other_services(Seen(1, before), new.app, new, keep=False)
+    assert found == (before if stays else new.app)
+
+
+@pytest.mark.parametrize(
+    ("former", "stays"), [("/srv/pg/", True), ("/a/../srv/pg", True), ("/pg", False)]
+)
+def test_a_volume_keeps_the_notation_of_its_folder(folder: Path, former: str, stays) -> None:
+    volumes = "volumes: {pg: {driver_opts: {type: none, o: bind, device: /srv/pg/}}}"
+    service = "services: {db: {image: d, volumes: ['pg:/data']}}"
+    new = loaded(folder, f"name: shop\n{service}\n{volumes}")
+    message = to_message(new.app, types_pb2.AppSpec)
+    for volume in (message.volumes[0], message.services[0].task.container.mounts[0].volume):
+        volume.driver_opts["device"] = former
+    before = to_record(message, AppSpec, "spec")
     found = with_other_services(Seen(1, before), new.app, new, keep=False)
     assert found == (before if stays else new.app)

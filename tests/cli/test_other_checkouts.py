@@ -25,7 +25,7 @@ def said(before, after, capsys):
 @pytest.fixture
 def in_prod(tmp_path):
     (tmp_path / "compose.yaml").write_text(MANIFEST)
-    (tmp_path / ".env").write_text("PW=for-tests")
+    (tmp_path / ".env").write_text("PW=for-tests\nDEBUG=0")
     (tmp_path / ".env.prod").write_text("PW=real")
     return lambda **shell: load([tmp_path], environment=shell, target_environment="prod")
 
@@ -45,7 +45,7 @@ def test_values_from_elsewhere_get_no_warning(in_prod, tmp_path, capsys):
     assert said(before, (usual := in_prod()), capsys) == ""
     (tmp_path / ".env.prod").unlink()
     assert said(before, in_prod(PW="rotated"), capsys) == ""
-    (tmp_path / "compose.yaml").write_text(MANIFEST.replace("fast", "slow"))
+    (tmp_path / "compose.yaml").write_text(MANIFEST.replace("fast", "v10"))
     assert said(usual, in_prod(), capsys) == ""
 
 

@@ -228,7 +228,7 @@ def test_a_person_is_asked_before_the_steps_of_other_services_are_approved(
     then: tuple[int, int],
 ) -> None:
     terminal = SimpleNamespace(stdin=SimpleNamespace(isatty=lambda: True))
-    for module in ("cli.rollout", "cli.scope"):
+    for module in ("cli.side_effects", "cli.scope"):
         monkeypatch.setattr(f"{module}.sys", terminal)
     cluster.rollouts = [WEB_STEP, replace(WEB_STEP, service="pay")]
     result = orbctl("rollout", "promote", "shop.web", given=answer)

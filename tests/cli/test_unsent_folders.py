@@ -70,6 +70,12 @@ def said_about(seen, after, capsys) -> str:
     return capsys.readouterr().err
 
 
+def test_a_bind_may_take_the_place_of_a_config_below_it(tmp_path, capsys):
+    service = "services: {web: {image: w, configs: [{source: c, target: /srv/seed.json}]}}"
+    seen = Seen(1, loaded(tmp_path, f"name: shop\n{service}\nconfigs: {{c: {{content: a}}}}").app)
+    assert said_about(seen, site(tmp_path, "./data:/srv"), capsys) == ""
+
+
 def test_an_absolute_path_is_taken_as_written(html, capsys):
     seen = Seen(1, site(html.parent).app)
     assert said_about(seen, site(html.parent, f"{html}:/srv:ro"), capsys) == ""
