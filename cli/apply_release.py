@@ -135,11 +135,8 @@ def _with_others(seen: Seen, spec: AppSpec, loaded: "Loaded", *, keep: bool) -> 
         return with_linked_names(whole, now, links)
 
     whole = with_services_of(now)
-    idle = (view for view in seen.services if not view.running)
-    ended = {view.name for view in idle if view.completed >= view.desired > 0}
-    if tools := ended.intersection((loaded.whole or loaded).unselected):
-        held = _as_held(whole, now, loaded)
-        again = repeated_tools(now, held, tools)
+    if views := [one for one in seen.services if one.name in (loaded.whole or loaded).unselected]:
+        again = repeated_tools(now, _as_held(whole, now, loaded), views)
         others = tuple(one for one in now.services if one.name not in again)
         whole = with_services_of(replace(now, services=others))
     refuse_moved_links(now, whole, declared, loaded.unselected_links)

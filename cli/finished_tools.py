@@ -3,21 +3,44 @@
 Such a tool may empty a database, and Compose would not touch it.
 """
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
+from cli.kept_services import is_one_time_task
 from cli.merging import as_declared
+from orb.cluster import ServiceView
+from orb.colocation import joined_by
 from orb.combined_specs import by_name, needed_by
 from orb.spec import AppSpec, ServiceSpec
 
 
-def repeated_tools(now: AppSpec, spec: AppSpec, tools: Collection[str]) -> set[str]:
-    """Those of the *tools* that run again if *spec* replaces *now*, unless another service needs
+def repeated_tools(now: AppSpec, spec: AppSpec, unselected: Iterable[ServiceView]) -> set[str]:
+    """The *unselected* tools that run again if *spec* replaces *now*, unless another service needs
     them. Tools that need one of these count too: they would stay completed when it returns."""
-    services, changed = by_name(spec.services), _changed(now, spec)
-    needed = set(needed_by((name for name in services if name not in tools), services))
-    free = [name for name in services if name not in needed]
-    again = (changed | followers(spec.services, changed)).intersection(free)
+    services = by_name(spec.services)
+    idle = [view for view in unselected if not view.running and view.name in services]
+    failed = _failed(services, idle)
+    tools = failed.union(view.name for view in idle if view.completed >= view.desired > 0)
+    if not tools:
+        return set()
+    off = (services[view.name] for view in idle if not view.desired)
+    others = services.keys() - tools - {one.name for one in off if _is_free(one, services, failed)}
+    free = tools.difference(needed_by(others, services))
+    changed = _changed(now, spec)
+    again = (failed | changed | followers(spec.services, changed)) & free
     return {name for name in free if not again.isdisjoint(needed_by([name], services))}
+
+
+def _failed(services: Mapping[str, ServiceSpec], idle: Iterable[ServiceView]) -> set[str]:
+    """The one-time tasks that have failed, or wait for one that has. `apply` tries them again."""
+    once = [view for view in idle if view.desired and is_one_time_task(services[view.name])]
+    failed = {one.name for one in once if one.failed and one.failed + one.completed >= one.desired}
+    return {one.name for one in once if not failed.isdisjoint(needed_by([one.name], services))}
+
+
+def _is_free(off: ServiceSpec, services: Mapping[str, ServiceSpec], failed: set[str]) -> bool:
+    """Whether a service without replicas can start later if its finished tools are gone."""
+    joins = any(joined_by(off.task.container))
+    return not joins and failed.isdisjoint(needed_by([off.name], services))
 
 
 def run_again(now: AppSpec, spec: AppSpec) -> set[str]:

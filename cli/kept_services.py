@@ -76,12 +76,14 @@ def _would_run_again(service: ServiceSpec, spec: AppSpec, kept: Sequence[Service
 def running_services(spec: AppSpec, views: Iterable[ServiceView]) -> Collection[str]:
     """The running services without one-off tools: those with `restart: "no"` must have ports."""
     ended = finished_services(spec, views)
-    return {
-        one.name
-        for one in spec.services
-        if one.name not in ended
-        and (one.restart.condition is not RestartCondition.NONE or one.task.ports or one.ingress)
-    }
+    others = (one for one in spec.services if not is_one_time_task(one))
+    return {one.name for one in others if one.name not in ended}
+
+
+def is_one_time_task(service: ServiceSpec) -> bool:
+    """Whether it is a job, or has `restart: "no"` and no ports."""
+    serves = bool(service.task.ports or service.ingress)
+    return service.is_job or (service.restart.condition is RestartCondition.NONE and not serves)
 
 
 def finished_services(spec: AppSpec, views: Iterable[ServiceView]) -> Collection[str]:

@@ -182,6 +182,8 @@ class ServiceView:
     """Problems of proxies with this service: `n2: it does not answer on :80: it is taken`."""
     keeps: tuple[str, ...] = ()
     """Folders in which its replicas keep data in anonymous volumes on their nodes."""
+    failed: int = 0
+    """Replicas that have failed, and whose restart policy allows no further attempt."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -19,6 +19,7 @@ from controlplane.metrics.backlog import bounds_at
 from controlplane.reconcilers.dependencies import awaited, unmet
 from controlplane.reconcilers.next_steps import next_step
 from controlplane.reconcilers.recovery_wait import MAY_START_EMPTY, most_after_recovery
+from controlplane.reconcilers.replica_tasks import is_over, place_of
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.unhealthy import fail_together, likely_causes
 from controlplane.routing.derive import names_of
@@ -26,6 +27,7 @@ from controlplane.state.former_folders import without_name
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.homes import is_spare_without_node
 from controlplane.state.last_tasks import has_completed_work, is_success
+from controlplane.state.replicas import limits_attempts
 from controlplane.state.service_addresses import address_of
 from controlplane.state.tables import Service, Task
 from orb.cluster import ServiceView
@@ -46,6 +48,8 @@ class Count:
     updated: int = 0
     completed: int = 0
     """Replicas that finished their work; they count as ready too."""
+    failed: int = 0
+    """Replicas that have failed for good."""
     why: str = ""
     """The message of a task that is not ready."""
 
@@ -87,6 +91,7 @@ def service_view(look: Look, service: Service) -> ServiceView:
         traffic=traffic_view(look.state, look.proxies, service.key),
         troubles=troubles_of_service(look.proxies, service.key),
         keeps=without_name(service),
+        failed=count.failed,
     )
 
 
@@ -275,10 +280,20 @@ def _add(look: Look, service: Service, tasks: list[Task], count: Count) -> None:
         count.completed += has_completed_work(service.spec, newest)  # not if it is periodic
         count.ready += not is_ready
         count.updated += not is_updated and newest.revision == service.revision
-    elif not is_ready and not count.why:
+        return
+    count.failed += _has_failed_for_good(look, service, tasks)
+    if not is_ready and not count.why:
         count.why = next(_reasons(look, tasks), "")
         if count.why and (note := _note_on_attempts(look, service, tasks[-1].replica)):
             count.why += f"; {note}"
+
+
+def _has_failed_for_good(look: Look, service: Service, tasks: list[Task]) -> bool:
+    """Whether the replica of these *tasks*, which has not succeeded, gets no further attempt."""
+    if not (tasks and limits_attempts(service) and all(task.ended for task in tasks)):
+        return False
+    place = place_of(look.state, service, tasks[-1].replica)
+    return place is not None and is_over(place, look.survey.now)
 
 
 def _note_on_attempts(look: Look, service: Service, key: ReplicaKey) -> str:

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from controlplane.api.look import Filter
+from controlplane.api.services import services
 from controlplane.api.status import status
 from orb.ids import Millis
 from tests.api.looks import a_look
@@ -27,3 +28,13 @@ def test_status_says_why_no_attempt_follows(attempts: int, window_ms: int, note:
     problems = status(replace(a_look(toy.state), now=toy.now), Filter()).problems
     said = [line for line in problems if line.startswith("shop.web")]
     assert said == [f"shop.web: 1 of 1 not ready: exit code 1{note}"]
+
+
+@pytest.mark.parametrize(("attempts", "failed"), [(1, 1), (3, 0), (9, 0), (0, 0)])
+def test_a_service_counts_only_replicas_that_failed_for_good(attempts: int, failed: int) -> None:
+    toy = rebooted(replace(WEB, restart=replace(THRICE, attempts_max=attempts)), 45)
+    toy.run(20)
+    views = services(replace(a_look(toy.state), now=toy.now), Filter())
+    assert {view.name: view.failed for view in views if view.failed or view.name == "web"} == {
+        "web": failed
+    }

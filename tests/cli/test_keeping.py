@@ -400,6 +400,46 @@ def test_a_tool_that_runs_stays_with_what_it_needs(tmp_path: Path, running, done
     assert names_sent(before, after, *views) == ["db", "seed", "web", "wipe"]
 
 
+def failed(name: str) -> ServiceView:
+    return a_service_view(name, desired=1, running=0, ready=0, failed=1)
+
+
+def waiting(name: str, desired: int = 1) -> ServiceView:
+    return a_service_view(name, desired=desired, running=0, ready=0)
+
+
+@pytest.mark.parametrize(
+    ("views", "image", "stay"),
+    [
+        ((ended("wipe"), failed("seed")), "db:1", ["wipe"]),
+        ((ended("wipe"), failed("seed")), "db:2", []),
+        ((failed("wipe"), waiting("seed")), "db:1", []),
+        ((failed("wipe"), ended("seed")), "db:1", []),
+        ((ended("wipe"), waiting("seed", desired=0)), "db:2", ["seed"]),
+        ((ended("wipe"), waiting("seed", desired=0)), "db:1", ["seed", "wipe"]),
+        ((failed("wipe"), waiting("seed", desired=0)), "db:1", ["seed", "wipe"]),
+    ],
+)
+def test_a_tool_that_has_failed_or_has_no_replicas_runs_nothing_again(
+    tmp_path: Path, views: tuple[ServiceView, ...], image: str, stay: list[str]
+) -> None:
+    before = loaded(tmp_path, FOLLOWS, "tools").app
+    after = loaded(tmp_path, FOLLOWS.replace("db:1", image))
+    assert names_sent(before, after, *views) == sorted(["db", "web", *stay])
+
+
+@pytest.mark.parametrize("server", ["restart: on-failure:3", 'restart: "no"\n    ports: [80]'])
+@pytest.mark.parametrize(
+    "views", [(ended("wipe"), failed("seed")), (failed("wipe"), waiting("seed"))]
+)
+def test_a_server_of_another_profile_stays_if_it_or_its_step_has_failed(
+    tmp_path: Path, server: str, views: tuple[ServiceView, ...]
+) -> None:
+    text = FOLLOWS.replace('    restart: "no"\n', f"    {server}\n")
+    before, after = loaded(tmp_path, text, "tools").app, loaded(tmp_path, text)
+    assert names_sent(before, after, *views) == ["db", "seed", "web", "wipe"]
+
+
 def test_the_link_of_a_tool_is_no_change_of_its_dependency(tmp_path: Path) -> None:
     text = FOLLOWS.replace("depends_on: {db:", "links: ['db:store'], depends_on: {db:")
     before = loaded(tmp_path, text, "tools").app
