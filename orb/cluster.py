@@ -10,9 +10,19 @@ from dataclasses import dataclass, field
 from orb.environment_views import CertificateView, EnvironmentView, FileView
 from orb.ids import Millis
 from orb.server_views import ServerView
+from orb.traffic_views import EndpointView, PublishedView, RuleView, TrafficView
 from orb.work import BoundPort
 
-__all__ = ["CertificateView", "EnvironmentView", "FileView", "ServerView"]  # views too
+__all__ = [  # views too
+    "CertificateView",
+    "EndpointView",
+    "EnvironmentView",
+    "FileView",
+    "PublishedView",
+    "RuleView",
+    "ServerView",
+    "TrafficView",
+]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -100,53 +110,6 @@ class NodeView:
     """While it is drained: replicas that have stopped there, and not yet started elsewhere."""
     kept: tuple[str, ...] = ()
     """While it is down: databases that still accept connections there, and are not replaced."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class PublishedView:
-    """A port of a service. *published* is empty if it is only exposed inside the cluster."""
-
-    target: int
-    published: int | None = None
-    protocol: str = "tcp"
-    mode: str = "ingress"
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class TrafficView:
-    """The traffic of a service through the proxies of all nodes in the last *seconds*."""
-
-    seconds: float
-    requests: int
-    requests_per_second: float
-    error_ratio: float
-    """The share of requests with status 500 or higher or without a response, from 0 to 1."""
-    p50_ms: int | None = None
-    """The median latency; 10,001 stands for more than ten seconds. None: not known yet."""
-    p99_ms: int | None = None
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class EndpointView:
-    """A task that gets requests, or still has open ones: *state* is serving or leaving."""
-
-    replica: str
-    node: str
-    release: int
-    state: str
-    weight: float
-    """Its share of the requests, from 0 to 1."""
-    ports: tuple[BoundPort, ...] = ()
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class RuleView:
-    """An ingress rule, by host and path. *tls* is auto, off or the name of a secret."""
-
-    host: str
-    path: str
-    port: int
-    tls: str
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

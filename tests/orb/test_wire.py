@@ -18,6 +18,7 @@ from orb import (
     server_views,
     spec,
     task_spec,
+    traffic_views,
     usage_views,
     work,
 )
@@ -56,6 +57,7 @@ RECORDS = [
         metrics,
         usage_views,
         server_views,
+        traffic_views,
     )
     if dataclasses.is_dataclass(kind) or hasattr(kind, "_fields")
 ]
