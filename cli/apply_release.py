@@ -19,6 +19,7 @@ from cli.second_writers import refuse_beside_unselected, refuse_second_writers
 from cli.side_effects import what_resumes
 from cli.unfinished_releases import others_under_way, own_under_way
 from orb.combined_specs import missing
+from orb.equivalent_specs import with_old_devices
 from orb.errors import Conflict, InvalidInput, NotFound, Unavailable
 from orb.spec import AppSpec
 
@@ -103,7 +104,7 @@ def with_other_services(
     said that they *share* data."""
     if seen.spec is not None:
         check_checkout(seen.spec, spec, loaded)
-        spec = with_known_names(spec, seen.spec, loaded.given.attached)
+        spec = with_old_devices(with_known_names(spec, seen.spec, loaded.given.attached), seen.spec)
     spec = _with_others(seen, spec, loaded, keep=keep or only)
     if seen.spec is not None and not share:
         ended = finished_services(seen.spec, seen.services)

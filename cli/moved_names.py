@@ -36,11 +36,29 @@ def refuse_moved_links(now: AppSpec, whole: AppSpec, declared: AppSpec, links: L
 
 
 def warn_of_names_left(now: AppSpec, whole: AppSpec, declared: AppSpec, links: Links) -> None:
-    """Warn if a service that *whole* keeps has a name that the *declared* app gives to another."""
+    """Warn if a service of *whole* keeps a name that the *declared* app gives to another."""
     services = by_name(whole.services)
     for name, former, later in _moves(now, whole, declared, links):
         if former in services and name in _names(services[former]):
             note(f"warning: the name {name} leads to {later} and still to {former}: apply that too")
+    linked = {each: user for user, some in links.items() if user in services for each in some}
+    for (former, name), user in sorted(linked.items()):
+        for other in _others_named(name, former, services, by_name(declared.services)):
+            note(
+                f"warning: the name {name} leads to {other}, and also to {former} because {user} "
+                "links it: names apply to all services of a network"
+            )
+
+
+def _others_named(
+    name: str, linked: str, services: Mapping[str, ServiceSpec], declared: Mapping[str, ServiceSpec]
+) -> list[str]:
+    """The *declared* services with a name that their neighbour has only because it is *linked*."""
+    if linked not in services or linked not in declared or name in _names(declared[linked]):
+        return []
+    beside = (one for one in declared.values() if _networks(one) & _networks(services[linked]))
+    has_it = name in _names(services[linked])
+    return [one.name for one in beside if has_it and name in _names(one)]
 
 
 def _moves(

@@ -15,7 +15,8 @@ if TYPE_CHECKING:
 NAMED_MAX: Final = 5
 """Variables and secrets that one warning names."""
 PART_CHARACTERS_MIN: Final = 6
-"""A shorter value of `.env`, such as `1`, is part of many others by chance."""
+"""A shorter value of `.env`, such as `1`, is part of many others by chance: it only counts
+under its own name."""
 _ALL_READ: Final = 0o004
 
 
@@ -43,19 +44,18 @@ def check_checkout(now: AppSpec, spec: AppSpec, loaded: "Loaded") -> None:
 
 def _from_usual_file(old: ContainerSpec, new: ContainerSpec, loaded: "Loaded") -> Iterator[str]:
     """The variables and files that change to a value which the environment could override."""
+    usual = loaded.usual_values
+    parts = [one for one in usual.values() if len(one) >= PART_CHARACTERS_MIN]
     for name, value in new.environment.items():
-        is_changed = old.environment.get(name, value) != value
-        if is_changed and any(_holds(value, usual) for usual in loaded.usual_values):
+        former = old.environment.get(name, value)
+        gained = (part in value and part not in former for part in parts)
+        if former != value and (usual.get(name) == value or any(gained)):
             yield name
     before = {one.target: one.digest for one in old.files}
     for one in (one for one in new.files if before.get(one.target, one.digest) != one.digest):
-        contents = (usual.encode(errors="surrogateescape") for usual in loaded.usual_values)
+        contents = (value.encode(errors="surrogateescape") for value in usual.values())
         if one.digest in map(digest_of, contents):
             yield f"the {one.kind.word} {one.name}"
-
-
-def _holds(value: str, usual: str) -> bool:
-    return value == usual or (len(usual) >= PART_CHARACTERS_MIN and usual in value)
 
 
 def _closed_files(old: ContainerSpec, new: ContainerSpec) -> Iterator[tuple[str, int]]:

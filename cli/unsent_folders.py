@@ -5,6 +5,7 @@ release would succeed. This happens in another checkout, which lacks what Git ig
 """
 
 import os
+import re
 from collections.abc import Container
 from contextlib import suppress
 from dataclasses import replace
@@ -12,7 +13,7 @@ from pathlib import Path
 
 from cli.screen import note
 from orb.combined_specs import by_name
-from orb.contents import CONTENT_BYTES_MAX, FOLDER_OPTIONS
+from orb.contents import CONTENT_BYTES_MAX, FOLDER_OPTIONS, OWNER_WRITES, Grant
 from orb.errors import InvalidInput
 from orb.spec import AppSpec, ContainerSpec, Mount, MountKind
 
@@ -55,8 +56,16 @@ def _has_sent_folder(had: ContainerSpec, folder: str) -> bool:
     if had.tmpfs.get(folder) == FOLDER_OPTIONS:
         return True
     below = (one for one in had.files if Path(one.target).is_relative_to(folder))
-    is_sent = any(one.name.startswith(Path(one.target).name) for one in below)
-    return is_sent and all(one.target != folder for one in had.mounts)
+    return any(map(_is_sent_by_first_release, below)) and all(
+        one.target != folder for one in had.mounts
+    )
+
+
+def _is_sent_by_first_release(file: Grant) -> bool:
+    from orb.manifest.contents import carried_name
+
+    numbered = rf"{re.escape(carried_name(Path(file.target)))}(-\d+)?"
+    return not file.mode & OWNER_WRITES and bool(re.fullmatch(numbered, file.name))
 
 
 def _needs() -> str:
@@ -70,9 +79,14 @@ def _needs() -> str:
 
 
 def _is_emptied(folder: Path) -> bool:
-    """Whether it has at most the files with which Git keeps a folder."""
-    with suppress(OSError):
-        return all(one.name in {".gitkeep", ".keep", ".gitignore"} for one in folder.iterdir())
+    """Whether it has at most subfolders and placeholders."""
+    from orb.manifest.contents import is_placeholder
+
+    def is_unused(path: Path) -> bool:
+        return is_placeholder(path.name) if path.is_file() else _is_emptied(path)
+
+    with suppress(OSError, RecursionError):
+        return all(not one.is_symlink() and is_unused(one) for one in folder.iterdir())
     return False
 
 

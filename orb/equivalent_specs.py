@@ -79,8 +79,8 @@ def with_old_devices(new: AppSpec, old: AppSpec) -> AppSpec:
     had = {one.name: one.driver_opts.get("device", "") for one in old.volumes}
 
     def kept(volume: VolumeSpec) -> VolumeSpec:
-        device, former = volume.driver_opts.get("device"), had.get(volume.name, "")
-        if not former.startswith("/") or former == device or normpath(former) != device:
+        device, former = volume.driver_opts.get("device", ""), had.get(volume.name, "")
+        if not (_is_bound(volume) and _is_same_path(former, device)):
             return volume
         return replace(volume, driver_opts={**volume.driver_opts, "device": former})
 
@@ -97,6 +97,17 @@ def with_old_devices(new: AppSpec, old: AppSpec) -> AppSpec:
     if volumes == new.volumes:
         return new
     return replace(new, volumes=volumes, services=tuple(map(with_mounts, new.services)))
+
+
+def _is_bound(volume: VolumeSpec) -> bool:
+    """Whether its `device` is a folder of the node. A disk or share may mind a slash."""
+    options = volume.driver_opts.get("o", "").split(",")
+    return volume.driver in {"", "local"} and not {"bind", "rbind"}.isdisjoint(options)
+
+
+def _is_same_path(*paths: str) -> bool:
+    is_absolute = all(one.startswith("/") for one in paths)
+    return is_absolute and len({normpath(f"/{one.lstrip('/')}") for one in paths}) == 1
 
 
 def _usual_modes(container: ContainerSpec) -> dict[str, int]:

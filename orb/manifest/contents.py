@@ -131,7 +131,7 @@ class Given:
         self, path: Path, content: bytes, place: Place, kind: FileKind = FileKind.CONFIG
     ) -> tuple[str, str]:
         """Add a file as a new config or secret; return its name and digest."""
-        base = _NOT_A_NAME.sub("_", path.name).strip(".")[:60] or CARRIED_NAME
+        base = carried_name(path)
         digest, number = digest_of(content), 1
         key = (kind, base)
         while key in self.declared or self.digests.get(key, digest) != digest:
@@ -161,6 +161,16 @@ class Given:
                 )
             )
         return tuple(specs)
+
+
+def carried_name(path: Path) -> str:
+    """The name of the config or secret that sends this file; a number follows if that is taken."""
+    return _NOT_A_NAME.sub("_", path.name).strip(".")[:60] or CARRIED_NAME
+
+
+def is_placeholder(name: str) -> bool:
+    """Whether a folder with only such files, as `.gitkeep`, counts as empty."""
+    return name.startswith(".") and not is_secret_name(name)
 
 
 def is_secret_name(name: str) -> bool:

@@ -18,7 +18,7 @@ from orb.contents import (
     digest_of,
     ends_with_a_line_break,
 )
-from orb.manifest.contents import Declared, Key, Source, is_secret, is_secret_name
+from orb.manifest.contents import Declared, Key, Source, is_placeholder, is_secret
 from orb.manifest.context import Context, home_folder
 from orb.manifest.diagnostics import Place, excerpt
 from orb.manifest.keys import Support, Table
@@ -213,8 +213,7 @@ def _small_files(path: Path) -> list[Path]:
             return []
         if len(found) > FOLDER_FILES_MAX or size > FOLDER_BYTES_MAX:
             return []
-    is_empty = all(each.name.startswith(".") and not is_secret_name(each.name) for each in found)
-    return [] if is_empty else found
+    return [] if all(is_placeholder(each.name) for each in found) else found
 
 
 def _sent_with_app(path: Path, target: str, place: Place, context: Context) -> Grant | None:

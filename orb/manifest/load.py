@@ -111,8 +111,8 @@ class Loaded:
     """The service and the path of each config and secret with a `mode`."""
     lacks_file: str = ""
     """The name of the file for the variables of the target environment, if it does not exist."""
-    usual_values: tuple[str, ...] = field(default=(), repr=False)
-    """Then the values from `.env`, which apply instead."""
+    usual_values: Mapping[str, str] = field(default_factory=dict, repr=False)
+    """Then the variables from `.env`, which apply instead."""
 
     @property
     def remarks(self) -> tuple[Diagnostic, ...]:
@@ -183,7 +183,7 @@ def load(
         why_partial=partial,
         stated_modes=tuple(context.stated_modes),
         lacks_file=(lacks := _lacking_file(folders, target_environment, environment)),
-        usual_values=_usual_values(variables, environment) if lacks else (),
+        usual_values=_usual_values(variables, environment) if lacks else {},
     )
 
 
@@ -193,9 +193,9 @@ def _lacking_file(folders: Sequence[Path], target: str, environment: Mapping[str
     return name if is_expected and not any(os.path.lexists(one / name) for one in folders) else ""
 
 
-def _usual_values(variables: Mapping[str, str], environment: Mapping[str, str]) -> tuple[str, ...]:
+def _usual_values(variables: Mapping[str, str], environment: Mapping[str, str]) -> dict[str, str]:
     names = (name for name in variables if not (name in environment or name.startswith("COMPOSE_")))
-    return tuple(filter(None, map(variables.get, names)))
+    return {name: variables[name] for name in names if variables[name]}
 
 
 def asked_name(environment: Mapping[str, str], target_environment: str, problems: Problems) -> str:

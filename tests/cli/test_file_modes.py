@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from cli.apply_arguments import selected
 from cli.apply_release import Seen, with_other_services
 from cli.merging import with_held_defaults
 from orb.spec import AppSpec
@@ -114,16 +115,34 @@ def test_a_folder_that_the_first_release_has_sent_is_no_change(folder: Path, mod
     assert found == (before if stays else new.app)
 
 
-@pytest.mark.parametrize(
-    ("former", "stays"), [("/srv/pg/", True), ("/a/../srv/pg", True), ("/pg", False)]
-)
-def test_a_volume_keeps_the_notation_of_its_folder(folder: Path, former: str, stays) -> None:
-    volumes = "volumes: {pg: {driver_opts: {type: none, o: bind, device: /srv/pg/}}}"
-    service = "services: {db: {image: d, volumes: ['pg:/data']}}"
-    new = loaded(folder, f"name: shop\n{service}\n{volumes}")
-    message = to_message(new.app, types_pb2.AppSpec)
-    for volume in (message.volumes[0], message.services[0].task.container.mounts[0].volume):
-        volume.driver_opts["device"] = former
-    before = to_record(message, AppSpec, "spec")
-    found = with_other_services(Seen(1, before), new.app, new, keep=False)
-    assert found == (before if stays else new.app)
+ON_A_FOLDER = """
+name: shop
+services:
+  db: {image: d, volumes: ["pg:/data"]}
+  seed: {image: s, restart: "no", volumes: ["pg:/data"]}
+volumes: {pg: {driver_opts: {type: none, o: bind, device: /srv/pg}}}
+"""
+
+
+def with_device(app: AppSpec, device: str) -> AppSpec:
+    message = to_message(app, types_pb2.AppSpec)
+    mounted = (one.task.container.mounts[0].volume for one in message.services)
+    for volume in (*message.volumes, *mounted):
+        volume.driver_opts["device"] = device
+    return to_record(message, AppSpec, "spec")
+
+
+@pytest.mark.parametrize("only", [False, True])
+@pytest.mark.parametrize("former", ["/srv/pg/", "/a/../srv/pg", "//srv/pg"])
+def test_a_volume_keeps_the_notation_of_its_folder(folder: Path, former: str, only) -> None:
+    new = loaded(folder, ON_A_FOLDER)
+    before = with_device(new.app, former)
+    new = selected(new, ["db"], with_needs=True) if only else new
+    assert with_other_services(Seen(1, before), new.app, new, keep=False, only=only) == before
+
+
+@pytest.mark.parametrize(("options", "former"), [("bind", "/pg"), ("rw", "/srv/pg/")])
+def test_another_folder_or_a_corrected_disk_is_a_change(folder: Path, options, former) -> None:
+    new = loaded(folder, ON_A_FOLDER.replace("bind", options))
+    seen = Seen(1, with_device(new.app, former))
+    assert with_other_services(seen, new.app, new, keep=False) == new.app

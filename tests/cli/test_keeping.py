@@ -545,4 +545,7 @@ def test_a_name_that_a_tool_has_shared_from_the_start_stays(tmp_path: Path, caps
     text = MOVES.replace(', links: ["TO:database"]', "").replace("new: {", shares)
     before, after = loaded(tmp_path, text, "tools").app, loaded(tmp_path, text)
     assert with_other_services(Seen(1, before), after.app, after, keep=False) == before
-    assert "warning" not in capsys.readouterr().err
+    assert capsys.readouterr().err.splitlines()[0] == (
+        "warning: the name database leads to new, and also to old because dump links it: names "
+        "apply to all services of a network"
+    )

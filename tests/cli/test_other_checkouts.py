@@ -63,3 +63,14 @@ def test_a_pointer_of_git_lfs_is_named(tmp_path):
     (tmp_path / "app.key").write_text("version https://git-lfs.github.com/spec/v1\n")
     messages = [one.message for one in loaded(tmp_path, KEY).warnings]
     assert messages == ["app.key is only a pointer of Git LFS, and is sent as that"]
+
+
+def test_a_value_that_only_resembles_one_of_the_usual_file_gets_no_warning(tmp_path, capsys):
+    (tmp_path / ".env").write_text("USER=postgres\nRELOAD=true")
+    web = "{image: w, environment: {URL: '${URL}', CLOSED: '${CLOSED}'}}"
+    (tmp_path / "compose.yaml").write_text(f"name: shop\nservices: {{web: {web}}}")
+    before, after = (
+        load([tmp_path], environment={"URL": url, "CLOSED": closed}, target_environment="prod")
+        for url, closed in (("postgres://a@db", "false"), ("postgres://b@db", "true"))
+    )
+    assert said(before, after, capsys) == ""

@@ -1,6 +1,7 @@
 """A running service does not get an empty folder in place of one that was sent with its app."""
 
 import shutil
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -105,3 +106,32 @@ def test_the_umask_of_a_checkout_does_not_decide_who_can_run_a_script(html, mode
     (html / "index").chmod(mode)
     (web,) = site(html.parent).app.services
     assert [one.mode for one in web.task.container.files] == [0o755]
+
+
+@pytest.mark.parametrize("left", [".DS_Store", "sub/.gitkeep"])
+def test_a_folder_with_only_placeholders_counts_as_emptied(html, left, capsys):
+    seen = Seen(1, site(html.parent).app)
+    (html / "sub").mkdir()
+    (html / "index").rename(html / left)
+    assert said_about(seen, site(html.parent), capsys) == (
+        f"warning: web loses what was sent to /srv: {html} is empty\n"
+    )
+
+
+def test_a_data_folder_may_take_the_place_of_a_sent_file_below_it(html, capsys):
+    seen = Seen(1, site(html.parent, "./html/index:/srv/index:ro").app)
+    assert said_about(seen, site(html.parent, "./data:/srv"), capsys) == ""
+
+
+@pytest.mark.parametrize("name", ["index", "Übersicht.html"])
+def test_a_missing_folder_that_the_first_release_has_sent_is_refused(html, name):
+    (html / "index").rename(html / name)
+    app = site(html.parent).app
+    (web,) = app.services
+    files = tuple(replace(one, mode=0o444) for one in web.task.container.files)
+    task = replace(web.task, container=replace(web.task.container, files=files, tmpfs={}))
+    seen = Seen(1, replace(app, services=(replace(web, task=task),)))
+    shutil.rmtree(html)
+    after = site(html.parent)
+    with pytest.raises(InvalidInput, match="web would lose what was sent to /srv: "):
+        with_other_services(seen, after.app, after, keep=False)
