@@ -32,7 +32,7 @@ def repeated_tools(now: AppSpec, spec: AppSpec, unselected: Iterable[ServiceView
 
 def _failed(services: Mapping[str, ServiceSpec], idle: Iterable[ServiceView]) -> set[str]:
     """The one-time tasks that have failed, or wait for one that has. `apply` tries them again."""
-    once = [view for view in idle if view.desired and is_one_time_task(services[view.name])]
+    once = [view for view in idle if is_one_time_task(services[view.name])]
     failed = {one.name for one in once if one.failed and one.failed + one.completed >= one.desired}
     return {one.name for one in once if not failed.isdisjoint(needed_by([one.name], services))}
 

@@ -34,6 +34,7 @@ SIMULATION = "tests/simulation/test_seeds.py tests/simulation/test_mixed.py"
 MIXED = "tests/simulation/test_mixed.py"
 DEAD_AGENTS = "tests/simulation/test_dead_agents.py"
 FULL_NODES = "tests/reconcilers/test_full_nodes.py"
+TOOLS = "tests/properties/test_tools_of_profiles.py"
 BUGS = (
     Bug(
         "data-twice",
@@ -286,6 +287,20 @@ BUGS = (
         "if self._outweighs(outside, len(ready)) and",
         "if outside and",
         "tests/test_unreached_leader.py",
+    ),
+    Bug(
+        "failed-tool-runs-again",
+        "cli/finished_tools.py",
+        "again = (failed | changed | followers(spec.services, changed)) & free",
+        "again = (changed | followers(spec.services, changed)) & free",
+        TOOLS,
+    ),
+    Bug(
+        "tool-follows-its-database",
+        "cli/finished_tools.py",
+        "again = (failed | changed | followers(spec.services, changed)) & free",
+        "again = (failed | changed) & free",
+        TOOLS,
     ),
 )
 

@@ -417,7 +417,7 @@ def waiting(name: str, desired: int = 1) -> ServiceView:
         ((failed("wipe"), ended("seed")), "db:1", []),
         ((ended("wipe"), waiting("seed", desired=0)), "db:2", ["seed"]),
         ((ended("wipe"), waiting("seed", desired=0)), "db:1", ["seed", "wipe"]),
-        ((failed("wipe"), waiting("seed", desired=0)), "db:1", ["seed", "wipe"]),
+        ((failed("wipe"), waiting("seed", desired=0)), "db:1", []),
     ],
 )
 def test_a_tool_that_has_failed_or_has_no_replicas_runs_nothing_again(
@@ -430,7 +430,12 @@ def test_a_tool_that_has_failed_or_has_no_replicas_runs_nothing_again(
 
 @pytest.mark.parametrize("server", ["restart: on-failure:3", 'restart: "no"\n    ports: [80]'])
 @pytest.mark.parametrize(
-    "views", [(ended("wipe"), failed("seed")), (failed("wipe"), waiting("seed"))]
+    "views",
+    [
+        (ended("wipe"), failed("seed")),
+        (failed("wipe"), waiting("seed")),
+        (failed("wipe"), waiting("seed", desired=0)),
+    ],
 )
 def test_a_server_of_another_profile_stays_if_it_or_its_step_has_failed(
     tmp_path: Path, server: str, views: tuple[ServiceView, ...]
