@@ -7,17 +7,22 @@ from typing import TYPE_CHECKING, Final, TypeVar, cast
 from cli.apply_arguments import without_missing_dependencies
 from cli.attached_files import with_known_names
 from cli.finished_tools import repeated_tools, run_again
-from cli.formatting import duration
-from cli.kept_services import finished_services, running_services, with_kept, with_linked_names
+from cli.kept_services import (
+    finished_services,
+    notes_on_others,
+    running_services,
+    with_kept,
+    with_linked_names,
+)
 from cli.merging import clashes, merged, touched, with_held_defaults
 from cli.moved_names import links_to_keep, refuse_moved_links, warn_of_names_left
 from cli.older_servers import changed_parts, is_outdated, newer_parts, paused_by
 from cli.other_checkouts import check_checkout
-from cli.queries import AppliedRelease, Query, StillGoing, Unreachable
+from cli.queries import AppliedRelease, Query, Unreachable
+from cli.release_queue import wait_for_others
 from cli.screen import note
 from cli.second_writers import refuse_beside_unselected, refuse_second_writers
 from cli.side_effects import what_resumes
-from cli.unfinished_releases import others_under_way, own_under_way
 from orb.combined_specs import missing
 from orb.equivalent_specs import with_old_devices
 from orb.errors import Conflict, InvalidInput, NotFound, Unavailable
@@ -27,7 +32,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Collection, Iterator
 
     from cli.client import Client
-    from orb.cluster import ReleaseView, RolloutView, ServiceView
+    from orb.cluster import ReleaseView, ServiceView
     from orb.manifest import Loaded
     from orb.v1.control_pb2 import ApplyRequest
 
@@ -142,13 +147,8 @@ def _with_others(seen: Seen, spec: AppSpec, loaded: "Loaded", *, keep: bool) -> 
         whole = with_services_of(replace(now, services=others))
     refuse_moved_links(now, whole, declared, loaded.unselected_links)
     warn_of_names_left(now, whole, declared, loaded.unselected_links)
-    there = {one.name for one in whole.services}
-    names = [one.name for one in whole.services if one.name in loaded.unselected]
-    if names:
-        note(f"no enabled profile selects {', '.join(names)}: not changed in the cluster")
-    for one in now.services:
-        if one.name not in there and (keep or one.name in loaded.unselected):
-            note(f"{one.name} is left out: it runs once, and this change would run it again")
+    for message in notes_on_others(now, whole, loaded.unselected, keep=keep):
+        note(message)
     return whole
 
 
@@ -182,7 +182,7 @@ async def apply_after_others(
         check(now)
         if seconds is not None and now.spec is not None:
             mine = touched(now.spec, to_record(wanted.spec, AppSpec, "spec"), wanted.reserving)
-            await _wait_for_others(client, now, mine, seconds)
+            await wait_for_others(client, now.releases, mine, seconds)
         if now.spec is not None and now.newest is not None and now.newest.status == "paused":
             await _warn_of_resumption(
                 client, wanted, now.spec, to_record(wanted.spec, AppSpec, "spec")
@@ -300,7 +300,9 @@ def _merged_request(
             remedy=_remedy(app),
         ) from None
     whole = merged(seen.spec, mine, now.spec, request.reserving)
-    unplanned = run_again(now.spec, whole) - run_again(seen.spec, mine)
+    unplanned = (run_again(now.spec, whole) | _retried(seen, now, whole)) - run_again(
+        seen.spec, mine
+    )
     if tools := sorted(unplanned.intersection(finished_services(now.spec, now.services))):
         raise Conflict(
             f"another release was made meanwhile: this one would now run {', '.join(tools)} again",
@@ -313,6 +315,15 @@ def _merged_request(
     return changed
 
 
+def _retried(seen: Seen, now: Seen, spec: AppSpec) -> set[str]:
+    """The services of *spec* that have failed for good since the app was *seen*, in a release that
+    is not done. The next release tries them again."""
+    if now.newest is None or now.newest.status == "done":
+        return set()
+    before, since = ({view.name for view in one.services if view.failed} for one in (seen, now))
+    return (since - before).intersection(one.name for one in spec.services)
+
+
 async def wait_for_paused_release(
     client: "Client", environment: str, app: str, services: "Collection[str]", seconds: float | None
 ) -> None:
@@ -321,42 +332,7 @@ async def wait_for_paused_release(
     if services and seconds is not None:
         seen = await current_app(client, environment, app)
         if seen.newest is not None and paused_by(seen.newest):
-            await _wait_for_others(client, seen, frozenset(services), seconds)
-
-
-async def _wait_for_others(
-    client: "Client", seen: Seen, mine: frozenset[str], seconds: float
-) -> None:
-    """Wait for a running or paused release that only changes parts other than *mine*, because a new
-    release would continue it. Raises StillGoing."""
-    import asyncio
-
-    newest = seen.newest
-    if newest is None or not _is_under_way(newest):
-        return
-    theirs = others_under_way(seen.releases, mine)
-    if not mine or not theirs:
-        return
-    who = paused_by(newest) if newest.status == "paused" else ""
-    if not who and await takes_steps(client, newest):
-        return
-    what = f"release {newest.number} of {newest.app}, which changes {', '.join(sorted(theirs))},"
-    how = f"was paused by {who}" if who else "is under way"
-    verb = "resume" if who else "status"
-    remedy = f"{'resume' if who else 'follow'} it with `orbctl rollout {verb} {newest.app}`, "
-    remedy += "or apply with -d"
-    note(f"{what} {how}: this release starts after it (-d does not wait)")
-    if own := ", ".join(sorted(own_under_way(seen.releases, mine))):
-        remedy = f"to replace the unfinished change of {own} at once, repeat this with -d"
-        note(f"warning: that also continues the unfinished change of {own}; -d replaces it at once")
-    try:
-        async with asyncio.timeout(seconds):
-            await _until_over(client, newest)
-    except TimeoutError:
-        waited = duration(round(seconds * 1000))
-        raise StillGoing(
-            f"{what} is still under way after {waited}: nothing was applied", remedy=remedy
-        ) from None
+            await wait_for_others(client, seen.releases, frozenset(services), seconds)
 
 
 @contextmanager
@@ -376,22 +352,3 @@ def _remedy(app: str) -> str:
         f"look at `orbctl rollout history {app}`, and add the changes that should stay to your "
         "manifest; then plan and apply again"
     )
-
-
-def _is_under_way(release: "ReleaseView") -> bool:
-    return release.status == "rolling" or (release.status == "paused" and bool(paused_by(release)))
-
-
-async def takes_steps(client: "Client", release: "ReleaseView") -> bool:
-    """Whether the release has steps, so that it may take hours."""
-    query = Query(kind="rollouts", environment=release.environment, app=release.app)
-    views = cast("tuple[RolloutView, ...]", await client.get(query))
-    return any(view.step for view in views)
-
-
-async def _until_over(client: "Client", release: "ReleaseView") -> None:
-    query = Query(kind="releases", environment=release.environment, app=release.app, limit=1)
-    async for found in client.watch(query):
-        views = cast("tuple[ReleaseView, ...]", found)
-        if not any(view.number == release.number and _is_under_way(view) for view in views):
-            return

@@ -5,11 +5,11 @@ Such a tool may empty a database, and Compose would not touch it.
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from cli.kept_services import is_one_time_task
 from cli.merging import as_declared
 from orb.cluster import ServiceView
 from orb.colocation import joined_by
 from orb.combined_specs import by_name, needed_by
+from orb.one_time_work import looks_like_work
 from orb.spec import AppSpec, ServiceSpec
 
 
@@ -32,7 +32,10 @@ def repeated_tools(now: AppSpec, spec: AppSpec, unselected: Iterable[ServiceView
 
 def _failed(services: Mapping[str, ServiceSpec], idle: Iterable[ServiceView]) -> set[str]:
     """The one-time tasks that have failed, or wait for one that has. `apply` tries them again."""
-    once = [view for view in idle if is_one_time_task(services[view.name])]
+    work = {
+        n for n, one in services.items() if one.is_job or looks_like_work(services.values(), one)
+    }
+    once = [view for view in idle if view.name in work]
     failed = {one.name for one in once if one.failed and one.failed + one.completed >= one.desired}
     return {one.name for one in once if not failed.isdisjoint(needed_by([one.name], services))}
 

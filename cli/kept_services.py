@@ -1,6 +1,6 @@
 """Adds services to a spec that the app has, but the manifest lacks or does not select."""
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 
 from orb.cluster import ServiceView
@@ -73,14 +73,29 @@ def _would_run_again(service: ServiceSpec, spec: AppSpec, kept: Sequence[Service
     return aligned(service, known, names).task != service.task
 
 
+def notes_on_others(
+    now: AppSpec, spec: AppSpec, unselected: Collection[str], *, keep: bool
+) -> Iterator[str]:
+    """What *spec* does to the *unselected* services, and with *keep* to all that it lacks."""
+    before, after = by_name(now.services), by_name(spec.services)
+    if names := [name for name in after if name in unselected]:
+        yield f"no enabled profile selects {', '.join(names)}: not changed in the cluster"
+    for name in (one for one in before if keep or one in unselected):
+        needs = (need.service for need in before[name].depends_on)
+        if name not in after:
+            yield f"{name} is left out: it runs once, and this change would run it again"
+        elif name in unselected and (lost := [one for one in needs if one not in after]):
+            yield f"{name} stays, but no longer waits for {', '.join(lost)}"
+
+
 def running_services(spec: AppSpec, views: Iterable[ServiceView]) -> Collection[str]:
     """The running services without one-off tools: those with `restart: "no"` must have ports."""
     ended = finished_services(spec, views)
-    others = (one for one in spec.services if not is_one_time_task(one))
+    others = (one for one in spec.services if not _is_one_time_task(one))
     return {one.name for one in others if one.name not in ended}
 
 
-def is_one_time_task(service: ServiceSpec) -> bool:
+def _is_one_time_task(service: ServiceSpec) -> bool:
     """Whether it is a job, or has `restart: "no"` and no ports."""
     serves = bool(service.task.ports or service.ingress)
     return service.is_job or (service.restart.condition is RestartCondition.NONE and not serves)

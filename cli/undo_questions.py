@@ -5,11 +5,11 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
-from cli.apply_release import takes_steps
 from cli.formatting import listed
 from cli.formatting import now as time_now
 from cli.older_servers import changed_parts, paused_by
 from cli.queries import Declined, Query
+from cli.release_queue import takes_steps
 from cli.scope import confirm
 from cli.screen import note
 from orb.errors import OrbError

@@ -302,6 +302,13 @@ BUGS = (
         "again = (failed | changed) & free",
         TOOLS,
     ),
+    Bug(
+        "removed-tool-runs-again",
+        "controlplane/state/idle_work.py",
+        "return is_outgoing(state, service.key) and is_idle_work(state, service)",
+        "return False",
+        TOOLS,
+    ),
 )
 
 

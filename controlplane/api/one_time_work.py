@@ -7,12 +7,13 @@ from controlplane.api.nodes import listed
 from controlplane.state import diffs, externals, release_tasks
 from controlplane.state.commands import SetSecret
 from controlplane.state.lost_work import ABANDONS_RULES
-from controlplane.state.one_time_tasks import awaited, is_tied, looks_like_work
+from controlplane.state.one_time_tasks import is_tied
 from controlplane.state.tables import State
 from orb.contents import digest_of
 from orb.errors import Conflict
 from orb.ids import AppKey, ServiceKey
 from orb.lifecycle import TaskState
+from orb.one_time_work import awaited, looks_like_work
 from orb.spec import AppSpec, Condition, RestartCondition, ServiceSpec
 
 _ENDS_WITH_NODE: Final = (

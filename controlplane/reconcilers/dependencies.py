@@ -46,6 +46,7 @@ from controlplane.state.former_revisions import (
     data_of,
     is_off,
 )
+from controlplane.state.idle_work import stays_idle
 from controlplane.state.last_tasks import has_succeeded
 from controlplane.state.lost_work import is_awaited
 from controlplane.state.predecessors import awaited_by
@@ -104,12 +105,14 @@ def _loses_data(survey: Survey, service: Service, revision: int) -> bool:
 
 def starts_no_tasks(survey: Survey, service: Service) -> bool:
     """Whether the service may start neither old nor new tasks: the old ones make way for services
-    that take over their data, and the newest revision is not open yet. Or its database moves."""
+    that take over their data, and the newest revision is not open yet. Or its database moves, or it
+    is removed work."""
     if service.key not in survey.starts_no_tasks:
         is_open = service.opened == service.revision
         makes_way = _may_not_start_again if is_open else _makes_way
         moves = any(predecessors(survey, service))
-        survey.starts_no_tasks[service.key] = moves or makes_way(survey, service)
+        is_idle = stays_idle(survey.state, service)
+        survey.starts_no_tasks[service.key] = moves or is_idle or makes_way(survey, service)
     return survey.starts_no_tasks[service.key]
 
 

@@ -19,13 +19,13 @@ from controlplane.state.diffs import by_name
 from controlplane.state.former_revisions import has_been_good, last_done
 from controlplane.state.last_tasks import has_succeeded
 from controlplane.state.lost_work import is_awaited, is_one_time
-from controlplane.state.one_time_tasks import is_asked_for_health
 from controlplane.state.replicas import HEALTHY_AFTER_MS
 from controlplane.state.shares import steps_of
 from controlplane.state.tables import ENDED_TASKS_PER_REPLICA_MAX, Release, Service, State, Task
 from orb.colocation import service_in
 from orb.ids import Millis, ServiceKey
 from orb.lifecycle import ReleaseStatus
+from orb.one_time_work import is_asked_for_health
 from orb.sidecars import scaled_with
 from orb.spec import FailureAction
 

@@ -10,10 +10,10 @@ from controlplane.reconcilers.updated import watch_ms
 from controlplane.state.former_revisions import has_been_good, last_done
 from controlplane.state.last_tasks import ended_by_itself, has_succeeded, runs_once
 from controlplane.state.lost_work import is_awaited
-from controlplane.state.one_time_tasks import is_asked_for_health
 from controlplane.state.tables import Service, State, Task
 from orb.ids import Millis
 from orb.lifecycle import TaskState
+from orb.one_time_work import is_asked_for_health
 from orb.spec import Condition, RestartCondition
 
 SERVED_MS: Final = 60_000

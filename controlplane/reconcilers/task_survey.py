@@ -10,12 +10,12 @@ from controlplane.reconcilers.sweep import PROVE_MS
 from controlplane.scheduler.data_nodes import folder_of_sidecars, home_of_group
 from controlplane.scheduler.spread import Crowd, Spread, Where, spread_over, where
 from controlplane.state.former_revisions import data_of, retained_revision
-from controlplane.state.one_time_tasks import is_asked_for_health
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Node, Service, State, Task
 from controlplane.state.view import View
 from orb.ids import AppKey, Millis, NodeName, ReplicaKey, ServiceKey
 from orb.lifecycle import RUNNING, Availability, NodeStatus
+from orb.one_time_work import is_asked_for_health
 
 
 @dataclass(frozen=True)

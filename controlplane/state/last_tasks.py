@@ -11,11 +11,11 @@ from typing import Final
 from controlplane.state.bound_paths import NODES_MAX
 from controlplane.state.finishing import is_meant_to_end
 from controlplane.state.former_revisions import earlier_spec, retained_revision
-from controlplane.state.one_time_tasks import is_asked_for_health
 from controlplane.state.records import Cause
 from controlplane.state.tables import ATTEMPTS_COUNTED_MAX, Replica, Service, State, Task
 from orb.ids import Millis, NodeName, ReplicaKey, TaskId
 from orb.lifecycle import Desired, TaskState
+from orb.one_time_work import is_asked_for_health
 from orb.spec import RestartCondition, ServiceSpec
 
 PERIOD_MS_MIN: Final = 5 * 60_000

@@ -8,10 +8,11 @@ from typing import Final
 
 from controlplane.state.drafts import changed
 from controlplane.state.former_revisions import earlier_spec
-from controlplane.state.one_time_tasks import is_tied, looks_like_work, may_listen
+from controlplane.state.one_time_tasks import is_tied, may_listen
 from controlplane.state.tables import Service, State, Task
 from orb.ids import ServiceKey, TaskId
 from orb.lifecycle import Desired, NodeStatus, TaskState
+from orb.one_time_work import looks_like_work
 from orb.spec import Condition, RestartCondition, ServiceSpec
 
 ABANDONS_RULES: Final = 3

@@ -8,6 +8,7 @@ from typing import Final
 
 from controlplane.state import claims, diffs
 from controlplane.state.former_revisions import data_of, last_done, outgoing, successors
+from controlplane.state.idle_work import is_idle_work
 from controlplane.state.tables import Service, State
 from orb.colocation import joined_by
 from orb.ids import AppKey, ServiceKey
@@ -24,6 +25,8 @@ def still_serving(
     the value of `App.successors`."""
     found = list(_predecessors(state, app, number, spec))
     going = {**outgoing(state, app, number, spec), **{old.name: old for old, _ in found}}
+    services = [state.services[ServiceKey(*app, name)] for name in going]
+    going |= {one.spec.name: one.spec for one in services if is_idle_work(state, one)}
     return claims.staying(state, app, spec, going), {old.name: new.name for old, new in found}
 
 

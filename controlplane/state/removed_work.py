@@ -1,22 +1,23 @@
-"""Remembers completed work that a release has removed, so that going back does not repeat it: it
-may have been a task that empties a database or restores a dump."""
+"""Remembers completed or failed work that a release has removed, so that going back does not repeat
+it: it may have been a task that empties a database or restores a dump."""
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from itertools import pairwise
 from typing import Final
 
-from controlplane.state import counts, diffs, release_tasks
+from controlplane.state import counts, diffs, externals, release_tasks
 from controlplane.state.former_revisions import is_off
+from controlplane.state.idle_work import has_run_and_is_idle, is_idle_work
 from controlplane.state.last_uses import has_completed
 from controlplane.state.tables import Release, Service, State
 from orb.combined_specs import limited, needed_by
-from orb.ids import ServiceKey
+from orb.ids import AppKey, ServiceKey
 from orb.lifecycle import ReleaseStatus
 from orb.spec import AppSpec, RestartCondition, ServiceSpec
 
 STAYS_REMOVED_RULES: Final = 3
-"""Since these rules, an undo or rollback leaves out completed work that was removed since."""
+"""Since these rules, an undo or rollback leaves out finished work that was removed since."""
 NAMES_MAX: Final = 5
 """Services in the note of a rollback; the rest are counted."""
 
@@ -25,8 +26,11 @@ _Named = Mapping[str, Release]
 
 
 def remember(state: State, number: int, service: Service) -> None:
-    """Note in the release with that number if the service, which it removes, has completed."""
-    if state.rules >= STAYS_REMOVED_RULES and release_tasks.has_completed(state, service):
+    """Note in the release with that number if the service, which it removes, is work that has
+    ended."""
+    if state.rules < STAYS_REMOVED_RULES:
+        return
+    if release_tasks.has_completed(state, service) or has_run_and_is_idle(state, service):
         kept = state.releases[service.key.owner]
         names = (*kept[number].removed_work, service.key.service)
         kept[number] = replace(kept[number], removed_work=names)
@@ -48,11 +52,24 @@ def left_out(state: State, then: Release, spec: AppSpec, named: _Named | None = 
     """*spec*, which restores the release *then*, without such work that no other service needs.
     If only *named* services return, these stay."""
     known = diffs.by_name(spec)
-    staying = _required_by(known.keys() - _returning(state, then, spec, named or {}), spec)
+    work = set(_returning(state, then, spec, named or {}))
+    work |= set(_idle_users(state, then.app, spec, work)).difference(named or ())
+    staying = _required_by(known.keys() - work, spec)
     if not staying or len(staying) == len(known):
         return spec
     services = [one for one in spec.services if one.name in staying]
     return replace(limited(spec, services), volumes=spec.volumes)
+
+
+def _idle_users(state: State, app: AppKey, spec: AppSpec, work: set[str]) -> Iterator[str]:
+    """The idle work that is being removed, and would bring some of the other *work* back."""
+    known = diffs.by_name(spec)
+    for name in state.apps[app].outgoing if work else ():
+        service = state.services.get(ServiceKey(*app, name))
+        if name not in known or service is None or _is_server(known[name]):
+            continue
+        if is_idle_work(state, service) and not work.isdisjoint(needed_by([name], known)):
+            yield name
 
 
 def _returning(state: State, then: Release, spec: AppSpec, named: _Named) -> list[str]:
@@ -63,6 +80,7 @@ def _returning(state: State, then: Release, spec: AppSpec, named: _Named) -> lis
         if work := _removed_since(state, source).difference(named):
             removed |= work.intersection(needed_by([name], diffs.by_name(source.spec)))
     gone = {name for name in removed if ServiceKey(*then.app, name) not in state.services}
+    gone |= removed.intersection(_being_removed(state, then))
     return [one.name for one in spec.services if one.name in gone and not _is_server(one)]
 
 
@@ -111,7 +129,20 @@ def _completions(state: State, then: Release, name: str) -> list[bool]:
 
 def _removed_since(state: State, then: Release) -> set[str]:
     later = (one for one in state.releases[then.app].values() if one.number > then.number)
-    return {name for one in later for name in one.removed_work}
+    return {name for one in later for name in one.removed_work}.union(_being_removed(state, then))
+
+
+def _being_removed(state: State, then: Release) -> Iterator[str]:
+    """The work that has ended and that the current release removes, if it would run again with its
+    spec of the release *then*."""
+    before = diffs.by_name(then.spec)
+    for name in state.apps[then.app].outgoing:
+        service, old = state.services.get(ServiceKey(*then.app, name)), before.get(name)
+        if service is None or old is None or not has_run_and_is_idle(state, service):
+            continue
+        is_same = externals.with_stored_of(then.spec, service.spec).task.runs_as(old.task)
+        if not (is_same and release_tasks.has_completed(state, service)):
+            yield name
 
 
 def _is_server(spec: ServiceSpec) -> bool:
@@ -126,11 +157,11 @@ def notes(state: State, then: Release, spec: AppSpec, named: _Named) -> Iterator
     known = diffs.by_name(spec)
     for name in _returning(state, then, spec, named):
         if not is_off(known[name]):
-            yield f"{name} runs again, although it had completed before it was removed"
+            yield f"{name} runs again, although it had ended before it was removed"
     for name in _missing(then, spec):
         number = _last_with(state, then, name).number
         how = f"`orbctl undo {then.app.app} {name} {number}` runs it again"
-        yield f"{name} is left out: it had completed before it was removed; {how}"
+        yield f"{name} is left out: it had ended before it was removed; {how}"
 
 
 def note_of_rollback(state: State, then: Release, spec: AppSpec, option: str = "") -> str:
@@ -142,7 +173,7 @@ def note_of_rollback(state: State, then: Release, spec: AppSpec, option: str = "
     more = f" and {len(names) - NAMES_MAX} more" if names[NAMES_MAX:] else ""
     undo = f"orbctl undo {then.app.app} {names[0]} {then.number}{option}"
     return (
-        f"; the rollback leaves out completed work that was removed: {', '.join(names[:NAMES_MAX])}"
+        f"; the rollback leaves out finished work that was removed: {', '.join(names[:NAMES_MAX])}"
         f"{more} (`{undo}` runs {names[0]} again)"
     )
 

@@ -72,7 +72,7 @@ class Release:
     silent_ms: int = 0
     """For how long the nodes that have returned under the present brake were silent meanwhile."""
     removed_work: tuple[str, ...] = ()
-    """The services that it has removed after they had completed. Since rules 3."""
+    """The work that it has removed after it had completed or failed. Since rules 3."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -445,6 +445,22 @@ def test_a_server_of_another_profile_stays_if_it_or_its_step_has_failed(
     assert names_sent(before, after, *views) == ["db", "seed", "web", "wipe"]
 
 
+@pytest.mark.parametrize(
+    "sign", ["volumes: [/srv/pg:/var/lib/postgresql/data]", "healthcheck: {test: x}"]
+)
+def test_a_crashed_database_without_restarts_or_ports_is_no_tool(tmp_path: Path, sign: str) -> None:
+    text = FOLLOWS.replace('    restart: "no"\n', f'    restart: "no"\n    {sign}\n')
+    before, after = loaded(tmp_path, text, "tools").app, loaded(tmp_path, text)
+    assert names_sent(before, after, ended("wipe"), failed("seed")) == ["db", "seed", "web", "wipe"]
+
+
+def test_a_service_without_replicas_is_told_to_lose_its_tool(tmp_path: Path, capsys) -> None:
+    before = loaded(tmp_path, FOLLOWS, "tools").app
+    after = loaded(tmp_path, FOLLOWS.replace("db:1", "db:2"))
+    names_sent(before, after, ended("wipe"), waiting("seed", desired=0))
+    assert "seed stays, but no longer waits for wipe\n" in capsys.readouterr().err
+
+
 def test_the_link_of_a_tool_is_no_change_of_its_dependency(tmp_path: Path) -> None:
     text = FOLLOWS.replace("depends_on: {db:", "links: ['db:store'], depends_on: {db:")
     before = loaded(tmp_path, text, "tools").app
@@ -554,3 +570,17 @@ def test_a_name_that_a_tool_has_shared_from_the_start_stays(tmp_path: Path, caps
         "warning: the name database leads to new, and also to old because dump links it: names "
         "apply to all services of a network"
     )
+
+
+@pytest.mark.parametrize(("status", "is_refused"), [("failed", True), ("done", False)])
+def test_a_saved_plan_does_not_run_a_tool_again_that_has_failed_after_it(
+    home: Path, status: str, *, is_refused: bool
+) -> None:
+    texts = FOLLOWS, FOLLOWS.replace("content: a", "content: b")
+    base, mine = (loaded(home, text).app for text in texts)
+    newest = a_release_view(number=2, status=status, current=True, parts=("seed", "wipe"))
+    now = Seen(2, loaded(home, FOLLOWS, "tools").app, (ended("wipe"), failed("seed")), (newest,))
+    request = ApplyRequest(spec=to_message(mine, types_pb2.AppSpec), expected_release=1)
+    refusal = pytest.raises(Conflict, match="this one would now run seed again")
+    with refusal if is_refused else nullcontext():
+        assert _merged_request(request, Seen(1, base), now, Conflict("old")).expected_release == 2

@@ -12,11 +12,12 @@ from cli.apply_arguments import selected
 from cli.apply_release import Seen, with_other_services
 from controlplane.api.look import Filter
 from controlplane.api.services import services
-from controlplane.state.commands import ApplyApp
+from controlplane.state.commands import ApplyApp, RestartServices
 from controlplane.state.tables import Task
 from orb.ids import AppKey, TaskId
 from orb.lifecycle import ReleaseStatus, TaskState
 from orb.manifest import load
+from orb.spec import AppSpec
 from orb.work import Report
 from tests.api.looks import a_look
 from tests.reconcilers.settling import Toy, failed
@@ -69,14 +70,14 @@ def has_idle_dependent(manifest: dict) -> bool:
     return any(one["depends_on"].keys() - {"db"} for one in idle)
 
 
-def edit(manifest: dict, rng: Random, number: int) -> None:
+def edit(manifest: dict, rng: Random, number: int, *, may_fail: bool) -> None:
     """Change one thing, or nothing."""
     db = manifest["services"]["db"]
     db["image"] = db["image"].removeprefix("crashes-")
     match rng.randrange(5):
         case 0:
             db["image"] = f"store:{number}"
-        case 1 if not has_idle_dependent(manifest):
+        case 1 if may_fail and not has_idle_dependent(manifest):
             db["image"] = f"crashes-store:{number}"
         case 2:
             manifest["configs"]["settings"]["content"] = str(number)
@@ -89,6 +90,8 @@ class Cluster:
     folder: Path
     toy: Toy = field(default_factory=lambda: Toy(nodes=2))
     runs: dict[TaskId, str] = field(default_factory=dict)
+    broken: str = ""
+    """A tool that fails, whatever its image is."""
 
     def __post_init__(self) -> None:
         self.toy.behaviour = self._behaviour
@@ -97,7 +100,9 @@ class Cluster:
         image = self.toy.state.spec_of(task).container.image
         if task.replica.service.startswith("tool"):
             self.runs[task.id] = task.replica.name
-        if image == "succeeds" and task.state is TaskState.RUNNING:
+        if task.replica.service == self.broken:
+            return failed(task)
+        if image.startswith("succeeds") and task.state is TaskState.RUNNING:
             return Report(task=task.id, state=TaskState.STOPPED, exit_code=0)
         return failed(task) if image.startswith(("fails", "crashes")) else None
 
@@ -110,6 +115,9 @@ class Cluster:
         return Seen(number, state.releases[APP][number].spec, tuple(views))
 
     def apply(self, manifest: dict, how: str) -> None:
+        if how == "deleted":
+            others = {k: v for k, v in manifest["services"].items() if not k.startswith("tool")}
+            manifest = manifest | {"services": others}
         (self.folder / "compose.yaml").write_text(json.dumps(manifest))
         loaded = load([self.folder], environment={}, profiles=["tools"] if how == "tools" else [])
         if how == "only":
@@ -121,14 +129,43 @@ class Cluster:
         self.toy.run(120, step_ms=5_000)
 
 
+def run_again(cluster: Cluster, manifest: dict, rng: Random) -> None:
+    """Restart or change a tool, which may fail this time."""
+    tools = {k: v for k, v in manifest["services"].items() if k.startswith("tool")}
+    cluster.broken = rng.choice(["", *tools, *tools])
+    if rng.random() < 0.5:
+        cluster.toy.do(RestartServices(app=APP, services=(rng.choice([*tools]),)))
+        cluster.toy.run(120, step_ms=5_000)
+        return
+    action = rng.choice(["pause", "continue", "rollback"])
+    for one in rng.sample([*tools.values()], rng.randint(1, len(tools))):
+        deploy = one.get("deploy", {})
+        update = {} if "mode" in deploy else {"update_config": {"failure_action": action}}
+        one.update(image=f"{one['image']}:2", deploy=deploy | update)
+    cluster.apply(manifest, "tools")
+
+
+def has_new_tool_to_undo(cluster: Cluster, first: AppSpec) -> bool:
+    """A rollback also undoes an unfinished release, and so runs the former version of its work."""
+    seen = cluster.seen()
+    new = {one.name for one in seen.spec.services if one not in first.services}
+    has_completed = any(view.completed for view in seen.services if view.name in new)
+    return has_completed and cluster.toy.release()[1] is not ReleaseStatus.DONE
+
+
 def play(seed: int, folder: Path) -> None:
     rng, cluster = Random(seed), Cluster(folder)
     manifest = a_manifest(rng)
+    for one in manifest["services"].values() if seed % 4 == 1 else ():
+        one["image"] = one["image"].replace("fails", "succeeds")
     cluster.apply(manifest, "tools")
+    first = cluster.seen().spec
+    if seed % 2:
+        run_again(cluster, manifest, rng)
     runs = dict(cluster.runs)
     for number in range(1, 4):
-        edit(manifest, rng, number)
-        cluster.apply(manifest, rng.choice(["plain", "plain", "keep", "only"]))
+        edit(manifest, rng, number, may_fail=not has_new_tool_to_undo(cluster, first))
+        cluster.apply(manifest, rng.choice(["plain", "plain", "keep", "only", "deleted"]))
         assert cluster.runs == runs, seed
         assert len(cluster.toy.where("admin/1")) == 1, seed
         if not manifest["services"]["db"]["image"].startswith("crashes"):

@@ -6,17 +6,17 @@ import pytest
 
 from controlplane.api.look import Filter
 from controlplane.api.status import status
-from controlplane.state.commands import Applied, ApplyApp, RollBack, UndoRelease
+from controlplane.state.commands import Applied, ApplyApp, RestartServices, RollBack, UndoRelease
 from controlplane.state.own_commands import SetRules
 from controlplane.state.rules import FIRST_RELEASE
-from controlplane.state.tables import RULES
+from controlplane.state.tables import RULES, Task
 from orb.ids import AppKey
 from orb.lifecycle import ReleaseStatus, TaskState
-from orb.spec import Condition, Dependency, Mode, Port, ServiceSpec
+from orb.spec import Condition, Dependency, FailureAction, Mode, Port, ServiceSpec
 from orb.work import Report
 from tests.api.looks import a_look
 from tests.factories import a_grant, a_service_key, a_service_spec, an_app_with_files, with_files
-from tests.reconcilers.settling import Toy
+from tests.reconcilers.settling import Toy, failed
 from tests.reconcilers.test_one_time import ONCE
 from tests.reconcilers.work import after
 from tests.state.test_rollouts import do
@@ -25,9 +25,9 @@ SHOP = AppKey("default", "shop")
 WEB = a_service_spec(replicas=1)
 SEED = a_service_spec("seed", replicas=1, restart=ONCE)
 JOB = a_service_spec("seed", replicas=1, mode=Mode.REPLICATED_JOB)
+PAUSE = FailureAction.PAUSE
 NOTE = (
-    "seed is left out: it had completed before it was removed; "
-    "`orbctl undo shop seed 1` runs it again"
+    "seed is left out: it had ended before it was removed; `orbctl undo shop seed 1` runs it again"
 )
 
 
@@ -79,7 +79,7 @@ def test_the_failed_release_and_status_name_what_a_rollback_leaves_out() -> None
     do(toy.state, RollBack(app=SHOP, number=2, cause="web/1 died"))
     toy.run(60)
     note = (
-        "; the rollback leaves out completed work that was removed: seed "
+        "; the rollback leaves out finished work that was removed: seed "
         "(`orbctl undo shop seed 1` runs seed again)"
     )
     assert (toy.state.releases[SHOP][2].message, status(a_look(toy.state), Filter()).rollouts) == (
@@ -212,7 +212,7 @@ def test_an_undo_names_work_that_it_repeats_unasked(
     toy = after_removal(JOB, replace(WEB, depends_on=after("seed")))
     answer = do(toy.state, UndoRelease(app=SHOP, to=1, services=names))
     assert isinstance(answer, Applied)
-    note = "seed runs again, although it had completed before it was removed"
+    note = "seed runs again, although it had ended before it was removed"
     assert (note in answer.details) is is_told
 
 
@@ -242,3 +242,40 @@ def test_a_later_service_with_its_name_does_not_let_the_work_return() -> None:
     assert toy.release() == (4, ReleaseStatus.DONE, "")
     toy.do(UndoRelease(app=SHOP, services=("api", "web")))
     assert images(toy) == {"api": "app:v1", "web": "app:v1"}
+
+
+def fails_from_now(toy: Toy, *images: str) -> set[int]:
+    """Let seed and these images fail; returns the set that gets the tasks of seed."""
+    runs: set[int] = set()
+
+    def behaviour(task: Task) -> Report | None:
+        if task.replica.service == "seed":
+            runs.add(task.id)
+        is_bad = toy.state.spec_of(task).container.image in images
+        return failed(task) if is_bad or task.replica.service == "seed" else None
+
+    toy.behaviour = behaviour
+    return runs
+
+
+@pytest.mark.parametrize("image", ["app:v2", "bad"])
+@pytest.mark.parametrize("is_changed", [False, True])
+@pytest.mark.parametrize("seed", [SEED, replace(JOB, restart=ONCE)], ids=["no restart", "job"])
+def test_failed_work_runs_neither_while_it_is_removed_nor_after_a_rollback(
+    seed: ServiceSpec, image: str, *, is_changed: bool
+) -> None:
+    toy, seed = a_toy(), replace(seed, update=replace(seed.update, failure_action=PAUSE))
+    toy.apply_app(seed, WEB)
+    toy.run(60)
+    runs = fails_from_now(toy, "bad")
+    if is_changed:
+        toy.apply_app(replace(seed, task=a_service_spec(image="seed:v2").task), WEB)
+    else:
+        toy.do(RestartServices(app=SHOP, services=("seed",)))
+    toy.run(60)
+    before = set(runs)
+    toy.apply_app(a_service_spec(replicas=1, image=image))
+    toy.run(180)
+    web = "app:v1" if image == "bad" else image
+    assert (len(before), runs, images(toy)) == (1, before, {"web": web})
+    assert toy.release()[1] is ReleaseStatus.DONE

@@ -10,7 +10,7 @@ from typing import Final
 from controlplane.reconcilers.replica_tasks import came_since, repeats_work
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.lost_work import ABANDONS_RULES
-from controlplane.state.one_time_tasks import is_tied, looks_like_work
+from controlplane.state.one_time_tasks import is_tied
 from controlplane.state.records import Cause
 from controlplane.state.release_tasks import STAYS_FINISHED_RULES
 from controlplane.state.tables import Service, State, Task
@@ -18,6 +18,7 @@ from controlplane.state.written_volumes import CHECKS_VOLUMES_RULES
 from orb.contents import FileKind
 from orb.ids import Millis, NodeName, ReplicaKey, ServiceKey, TaskId
 from orb.lifecycle import Desired, NodeStatus, ReleaseStatus, TaskState
+from orb.one_time_work import looks_like_work
 from orb.spec import Condition, MountKind, RestartCondition, TaskSpec, VolumeSpec
 from tests.simulation.agents import Agent
 from tests.simulation.checks import Violated
