@@ -312,7 +312,7 @@ def _unmet(survey: Survey, service: Service, dependency: Dependency) -> str | No
         return (
             f"waits for {dependency.service}, which does not exist" if dependency.required else None
         )
-    if not dependency.required and _has_failed(survey, other):
+    if not dependency.required and (_has_failed(survey, other) or stays_idle(survey.state, other)):
         return None
     if why := _why_it_cannot_complete(survey, service, dependency):
         return why

@@ -7,11 +7,13 @@ must stay as it is instead: another run may empty a database.
 from typing import Final
 
 from controlplane.state import release_tasks
+from controlplane.state.finishing import WORKER_AFTER_MS
 from controlplane.state.former_revisions import is_outgoing
-from controlplane.state.last_tasks import ended_by_itself
-from controlplane.state.one_time_tasks import may_listen
-from controlplane.state.tables import Service, State
+from controlplane.state.last_tasks import ended_by_itself, has_succeeded
+from controlplane.state.one_time_tasks import is_tied, may_listen
+from controlplane.state.tables import Service, State, Task
 from orb.ids import ServiceKey
+from orb.lifecycle import Desired
 from orb.one_time_work import looks_like_work
 
 STAYS_IDLE_RULES: Final = 3
@@ -24,13 +26,22 @@ def is_idle_work(state: State, service: Service) -> bool:
     tasks = [task for some in each for task in some]
     if state.rules < STAYS_IDLE_RULES or any(task.wanted for task in tasks):
         return False
-    if service.spec.is_job or release_tasks.has_completed(state, service):
+    last = [some[-1] for some in each if some]
+    has_completed = release_tasks.has_completed(state, service)
+    if service.spec.is_job or (has_completed and all(map(has_succeeded, last))):
         return True
-    if any(map(may_listen, tasks)) or not all(ended_by_itself(some[-1]) for some in each if some):
+    if any(map(_has_served, tasks)) or not all(map(ended_by_itself, last)):
         return False
     app = service.key.owner
-    specs = (state.services[ServiceKey(*app, name)].spec for name in state.services_of_app[app])
-    return looks_like_work(specs, service.spec)
+    specs = [state.services[ServiceKey(*app, name)].spec for name in state.services_of_app[app]]
+    is_known = any(map(has_succeeded, tasks)) or not is_tied(specs, service.spec)
+    return is_known and looks_like_work(specs, service.spec)
+
+
+def _has_served(task: Task) -> bool:
+    """Whether it may have listened, or ran for long until it was told to stop."""
+    ran_ms = task.since - (task.served_since or task.since)
+    return may_listen(task) or (task.desired is not Desired.RUN and ran_ms >= WORKER_AFTER_MS)
 
 
 def has_run_and_is_idle(state: State, service: Service) -> bool:

@@ -12,10 +12,26 @@ from controlplane.state.rules import FIRST_RELEASE
 from controlplane.state.tables import RULES, Task
 from orb.ids import AppKey
 from orb.lifecycle import ReleaseStatus, TaskState
-from orb.spec import Condition, Dependency, FailureAction, Mode, Port, ServiceSpec
+from orb.spec import (
+    Condition,
+    Dependency,
+    FailureAction,
+    Mode,
+    Port,
+    RestartCondition,
+    ServiceSpec,
+    UpdateOrder,
+)
 from orb.work import Report
 from tests.api.looks import a_look
-from tests.factories import a_grant, a_service_key, a_service_spec, an_app_with_files, with_files
+from tests.factories import (
+    a_grant,
+    a_replica_key,
+    a_service_key,
+    a_service_spec,
+    an_app_with_files,
+    with_files,
+)
 from tests.reconcilers.settling import Toy, failed
 from tests.reconcilers.test_one_time import ONCE
 from tests.reconcilers.work import after
@@ -26,6 +42,7 @@ WEB = a_service_spec(replicas=1)
 SEED = a_service_spec("seed", replicas=1, restart=ONCE)
 JOB = a_service_spec("seed", replicas=1, mode=Mode.REPLICATED_JOB)
 PAUSE = FailureAction.PAUSE
+STOPS_FIRST = replace(WEB.update, order=UpdateOrder.STOP_FIRST)
 NOTE = (
     "seed is left out: it had ended before it was removed; `orbctl undo shop seed 1` runs it again"
 )
@@ -244,6 +261,10 @@ def test_a_later_service_with_its_name_does_not_let_the_work_return() -> None:
     assert images(toy) == {"api": "app:v1", "web": "app:v1"}
 
 
+def with_image(spec: ServiceSpec, image: str) -> ServiceSpec:
+    return replace(spec, task=a_service_spec(image=image).task)
+
+
 def fails_from_now(toy: Toy, *images: str) -> set[int]:
     """Let seed and these images fail; returns the set that gets the tasks of seed."""
     runs: set[int] = set()
@@ -269,7 +290,7 @@ def test_failed_work_runs_neither_while_it_is_removed_nor_after_a_rollback(
     toy.run(60)
     runs = fails_from_now(toy, "bad")
     if is_changed:
-        toy.apply_app(replace(seed, task=a_service_spec(image="seed:v2").task), WEB)
+        toy.apply_app(with_image(seed, "seed:v2"), WEB)
     else:
         toy.do(RestartServices(app=SHOP, services=("seed",)))
     toy.run(60)
@@ -279,3 +300,53 @@ def test_failed_work_runs_neither_while_it_is_removed_nor_after_a_rollback(
     web = "app:v1" if image == "bad" else image
     assert (len(before), runs, images(toy)) == (1, before, {"web": web})
     assert toy.release()[1] is ReleaseStatus.DONE
+
+
+def test_a_rollback_does_not_wait_for_optional_work_that_it_leaves_out() -> None:
+    seed = replace(SEED, update=replace(SEED.update, failure_action=PAUSE))
+    waits = Dependency(service="seed", condition=Condition.COMPLETED, required=False)
+    web = replace(WEB, depends_on=(waits,), update=STOPS_FIRST)
+    toy = a_toy()
+    toy.apply_app(seed, web)
+    toy.run(60)
+    fails_from_now(toy, "bad")
+    toy.apply_app(with_image(seed, "seed:v2"), web)
+    toy.run(60)
+    toy.apply_app(replace(with_image(web, "bad"), depends_on=()))
+    toy.run(120)
+    assert (images(toy), toy.release()) == ({"web": "app:v1"}, (4, ReleaseStatus.DONE, ""))
+
+
+def test_a_removed_server_restarts_although_one_replica_has_quit() -> None:
+    toy, policy = Toy(), replace(ONCE, condition=RestartCondition.ON_FAILURE)
+    toy.apply_app(a_service_spec(replicas=2, restart=policy))
+    toy.run(60)
+    [first], [second] = (toy.state.tasks_in(a_replica_key(name)) for name in ("web/1", "web/2"))
+    ends = {first.id: Report(task=first.id, state=TaskState.STOPPED, exit_code=0)}
+    toy.behaviour = lambda task: (
+        failed(task) if task.replica.service == "api" else ends.get(task.id)
+    )
+    toy.run(10)
+    api = a_service_spec("api", replicas=1)
+    toy.apply_app(replace(api, update=replace(api.update, failure_action=PAUSE)))
+    toy.run(60)
+    ends[second.id] = failed(second)
+    toy.run(60)
+    assert (len(toy.where("web/2")), toy.state.tasks[second.id].ended) == (1, True)
+
+
+@pytest.mark.parametrize(
+    ("mode", "seconds"), [(Mode.REPLICATED, 700), (Mode.GLOBAL, 60)], ids=["ran long", "global"]
+)
+def test_a_rollback_brings_back_a_crashed_server_without_restarts(mode: Mode, seconds: int) -> None:
+    update = replace(STOPS_FIRST, failure_action=FailureAction.CONTINUE)
+    worker = a_service_spec("worker", replicas=1, restart=ONCE, mode=mode, update=update)
+    toy = Toy(nodes=1)
+    fails_from_now(toy, "bad")
+    toy.apply_app(worker, WEB)
+    toy.run(seconds, step_ms=5_000)
+    toy.apply_app(with_image(worker, "bad"), WEB)
+    toy.run(60)
+    toy.apply_app(with_image(WEB, "bad"))
+    toy.run(120)
+    assert (images(toy), len(toy.where("worker/1"))) == ({"web": "app:v1", "worker": "app:v1"}, 1)
