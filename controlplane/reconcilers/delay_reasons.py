@@ -16,7 +16,12 @@ from controlplane.reconcilers.dependencies import (
     waits_for,
 )
 from controlplane.reconcilers.drain import why_it_does_not_grow
-from controlplane.reconcilers.failing import Failure, has_failed_with_newest, why_failed
+from controlplane.reconcilers.failing import (
+    Failure,
+    has_done_its_work,
+    has_failed_with_newest,
+    why_failed,
+)
 from controlplane.reconcilers.fitting import why_it_fits_nowhere
 from controlplane.reconcilers.named_data import why_data_is_away
 from controlplane.reconcilers.new_sharers import why_sharers_stay
@@ -57,7 +62,7 @@ def stuck_at(survey: Survey, service: Service, places: Sequence[Place]) -> Failu
         return Failure(why or f"{service.key.service} {waits}")
     if is_in_steps(service):  # the others are not meant to have the new version yet
         places = sorted(places, key=lambda place: not _has_got_newest(place))
-    for place in places:
+    for place in sorted(places, key=lambda place: has_done_its_work(survey, place)):
         new = [task for task in place.wanted if task.revision == service.revision]
         if not any(survey.is_proven(task) for task in new):
             stays = why_it_stays(survey, place) or _why_its_turn_is_late(survey, place, places)

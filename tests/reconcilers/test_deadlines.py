@@ -11,6 +11,7 @@ from orb.traffic import RolloutSpec
 from orb.work import Report
 from tests.factories import a_service_spec, a_task_spec, a_volume, some_resources
 from tests.reconcilers.settling import Toy, runs_well
+from tests.reconcilers.test_one_time import ONCE
 
 SHOP = AppKey("default", "shop")
 STEPS = RolloutSpec(steps=(20, 100), bake_ms=Millis(1_000), approve=True)
@@ -52,6 +53,22 @@ def test_a_job_that_never_ends_excuses_no_other_service() -> None:
         == "api/1 is not ready on n3: no progress within the deadline"
     )
     assert toy.release()[:2] == (3, ReleaseStatus.DONE)
+
+
+def test_a_missed_deadline_names_no_replica_that_has_completed() -> None:
+    def behaviour(task: Task) -> Report | None:
+        if task.replica.name == "api/1":
+            return Report(task=task.id, state=TaskState.STOPPED, exit_code=0, container_id="c")
+        return never_ready(task)
+
+    toy = after_a_good_release(a_service_spec(replicas=1))
+    toy.behaviour = behaviour
+    toy.apply_app(replace(api(), replicas=2, restart=ONCE))
+    toy.run(10)
+    [node] = {t.node for t in toy.state.tasks.values() if t.replica.name == "api/2"}
+    toy.run(620, step_ms=5_000)
+    why = f"api/2 is not ready on {node}: no progress within the deadline"
+    assert toy.state.releases[SHOP][2].message == why
 
 
 def test_a_release_whose_first_replica_stops_listening_returns_after_its_deadline() -> None:

@@ -26,7 +26,14 @@ from tests.simulation.outages import NODES_MIN, Outages
 from tests.simulation.promises import DataUsers, Finished, LostWork, MadeAgain, secrets_are_current
 from tests.simulation.sidecars import a_sidecar_serves_the_port
 from tests.simulation.situations import Scene, meet
-from tests.simulation.wishes import bound_to_fail, is_excused, look_at, unfulfilled, untrue
+from tests.simulation.wishes import (
+    bound_to_fail,
+    is_excused,
+    kept_from_data,
+    look_at,
+    unfulfilled,
+    untrue,
+)
 from tests.simulation.world import World
 
 REPLICAS_MAX: Final = 4
@@ -165,6 +172,7 @@ def come_to_rest(world: World) -> None:
     failing = set(bound_to_fail(world.control.state))
     end, left = Millis(world.clockwork.now + QUIET_MS), ["nothing was looked at"]
     while left and world.clockwork.now < end:
+        failing.update(kept_from_data(world.control.state))
         world.run(LOOK_MS)
         left = list(_left(world, failing))
     world.control.tick_ms = TICK_MS

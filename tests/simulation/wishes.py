@@ -8,9 +8,10 @@ from controlplane.api.look import Filter, Look
 from controlplane.api.status import status
 from controlplane.raft.log import LogStatus, Role
 from controlplane.state.former_revisions import is_outgoing
+from controlplane.state.homes import data_home
 from controlplane.state.scaling import all_in_force
 from controlplane.state.suitability import Suitability
-from controlplane.state.tables import Release, Service, State
+from controlplane.state.tables import Release, Service, State, Task
 from orb.cluster import StatusView
 from orb.ids import AppKey, NodeName, ServerName, ServiceKey
 from orb.lifecycle import Desired, NodeStatus, ReleaseStatus, TaskState
@@ -28,15 +29,28 @@ from tests.simulation.placements import ends_in_vain, has_room, lacks_ports, wai
 def bound_to_fail(state: State) -> Iterator[tuple[AppKey, int]]:
     """The rolling releases that must miss a short deadline: a new task fits on no node. After their
     rollback, the state no longer shows that."""
+    for service, task, release in _with_short_deadlines(state):
+        if task.revision != service.revision and fits_nowhere(state, service, task):
+            yield release
+
+
+def kept_from_data(state: State) -> Iterator[tuple[AppKey, int]]:
+    """The same for waiting tasks whose constraints exclude the node with their data."""
+    for _, task, release in _with_short_deadlines(state):
+        home = None if task.node else data_home(state, task.replica)
+        if home and not Suitability(state.nodes).suits(state.spec_of(task).placement, home):
+            yield release
+
+
+def _with_short_deadlines(state: State) -> Iterator[tuple[Service, Task, tuple[AppKey, int]]]:
+    """The wanted tasks of such services in rolling releases."""
     for task in state.tasks.values():
         service = state.services.get(task.replica.owner)
         if service is None or service.spec.rollout is None or not service.spec.rollout.deadline_ms:
             continue
         app = state.apps[service.key.owner]
-        rolls = state.releases[app.key][app.release].status is ReleaseStatus.ROLLING
-        is_old = task.wanted and task.revision != service.revision
-        if rolls and is_old and fits_nowhere(state, service, task):
-            yield app.key, app.release
+        if task.wanted and state.releases[app.key][app.release].status is ReleaseStatus.ROLLING:
+            yield service, task, (app.key, app.release)
 
 
 def unfulfilled(
