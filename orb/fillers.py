@@ -20,20 +20,23 @@ class Filler:
     """The folder of the image, by the name of the volume."""
 
     @classmethod
-    def of(cls, service: str, spec: TaskSpec) -> Self:
-        """That of a service, with the local volumes that the engine would fill for it."""
-        container, folders = spec.container, dict[str, str]()
+    def of(cls, service: str, spec: TaskSpec) -> list[Self]:
+        """Those of a service, with the local volumes that the engine would fill for it. It has
+        several if it mounts a volume more than once."""
+        container, each = spec.container, list[dict[str, str]]()
         for mount in container.mounts:
             if mount.is_local and not (mount.no_copy or mount.subpath):
-                folders.setdefault(mount.source, mount.target)
-        return cls(
+                if all(mount.source in folders for folders in each):
+                    each.append({})
+                next(one for one in each if mount.source not in one)[mount.source] = mount.target
+        first = cls(
             service=service,
             image=container.image,
             image_digest=container.image_digest,
             pull_policy=container.pull_policy,
             platform=spec.placement.platform,
-            folders=folders,
         )
+        return [replace(first, folders=folders) for folders in each]
 
     def only(self, volumes: Container[str]) -> Self:
         """The same for these volumes only."""

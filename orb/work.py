@@ -74,6 +74,8 @@ class Assignment:
     """Another node that has the files of its database: it must not start on an empty folder."""
     fillers: tuple[Filler, ...] = ()
     """Other services whose images may fill its new volumes before it starts, in this order."""
+    fillers_own: bool = False
+    """Whether they also give an empty volume its owner, because this is only a setup step."""
 
     def may_make(self, path: str) -> bool:
         """Whether the servers let this node create the bound path."""

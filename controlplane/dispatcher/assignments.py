@@ -120,7 +120,7 @@ def assignment(state: State, task_id: TaskId, desired: Desired) -> Assignment:
     spec = state.spec_of(task)
     allowed = environments.allowed(state, task.replica.environment)
     awaited = awaited_by(state, task)
-    paths = PathsToMake.of(state, task)
+    paths, others = PathsToMake.of(state, task), fillers.of_assignment(state, task)
     return Assignment(
         task=task.id,
         replica=task.replica,
@@ -139,7 +139,8 @@ def assignment(state: State, task_id: TaskId, desired: Desired) -> Assignment:
         ingress_answers=awaited.answers,
         has_few_attempts=bool(spec.container.mounts) and replicas.has_few_attempts(state, task),
         database_on=sole_writers.database_node(state, task) or "",
-        fillers=fillers.of_assignment(state, task),
+        fillers=others,
+        fillers_own=bool(others) and fillers.is_step(state, task),
     )
 
 

@@ -127,6 +127,7 @@ def encoded(record: Assignment, spec: types_pb2.TaskSpec) -> types_pb2.Assignmen
         has_few_attempts=record.has_few_attempts,
         database_on=record.database_on,
         fillers=[to_message(one, types_pb2.Filler) for one in record.fillers],
+        fillers_own=record.fillers_own,
     )
 
 

@@ -22,7 +22,8 @@ def of_assignment(state: State, task: Task) -> tuple[Filler, ...]:
     if task.state >= TaskState.RUNNING:
         return ()
     volumes, services = _neighbours(state, task)
-    waiting = (Filler.of(one.key.service, one.spec.task) for one in services if not one.is_open)
+    closed = (one for one in services if not one.is_open)
+    waiting = (each for one in closed for each in Filler.of(one.key.service, one.spec.task))
     awaited = {volume for one in waiting for volume in one.folders if volume in volumes}
     if not (awaited and _may_wait(state, task, volumes)):
         return ()
@@ -34,12 +35,18 @@ def possible(state: State, task: Task) -> tuple[Filler, ...]:
     return _fillers(state, task, *_neighbours(state, task))
 
 
+def is_step(state: State, task: Task) -> bool:
+    """Whether it is of a job, or others wait for it to complete."""
+    service = state.services.get(task.replica.owner)
+    return service is not None and (service.spec.is_job or is_awaited(state, service))
+
+
 def _may_wait(state: State, task: Task, volumes: set[str]) -> bool:
     """Whether nothing is down while it waits for other images: a server may have stopped for it."""
     key = task.replica.owner
-    if (service := state.services.get(key)) is None:
+    if key not in state.services:
         return False
-    if service.spec.is_job or is_awaited(state, service):
+    if is_step(state, task):
         return True
     if any(one.served_since for one in state.tasks_in(task.replica)):
         return False
@@ -62,12 +69,13 @@ def _fillers(
 ) -> tuple[Filler, ...]:
     nodes = Suitability(state.nodes)
     found = (
-        Filler.of(one.key.service, one.spec.task).only(volumes)
+        each.only(volumes)
         for one in services
         if one.key != task.replica.owner
         and (one.spec.replicas or one.spec.is_global)
         and task.node is not None
         and nodes.suits(one.spec.task.placement, task.node)
+        for each in Filler.of(one.key.service, one.spec.task)
     )
     first: dict[object, Filler] = {}
     for one in (one for one in found if one.folders):

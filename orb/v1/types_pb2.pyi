@@ -962,7 +962,7 @@ class AppSpec(_message.Message):
     def __init__(self, name: _Optional[str] = ..., services: _Optional[_Iterable[_Union[ServiceSpec, _Mapping]]] = ..., volumes: _Optional[_Iterable[_Union[VolumeSpec, _Mapping]]] = ..., configs: _Optional[_Iterable[_Union[ConfigSpec, _Mapping]]] = ..., secrets: _Optional[_Iterable[_Union[SecretSpec, _Mapping]]] = ...) -> None: ...
 
 class Assignment(_message.Message):
-    __slots__ = ("task", "replica", "release", "desired", "spec", "trace", "beside", "make_paths", "allowed", "keep_unhealthy", "reserved", "started", "ingress_port", "ingress_answers", "starting", "paths_to_make", "has_few_attempts", "database_on", "fillers")
+    __slots__ = ("task", "replica", "release", "desired", "spec", "trace", "beside", "make_paths", "allowed", "keep_unhealthy", "reserved", "started", "ingress_port", "ingress_answers", "starting", "paths_to_make", "has_few_attempts", "database_on", "fillers", "fillers_own")
     class BesideEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -989,6 +989,7 @@ class Assignment(_message.Message):
     HAS_FEW_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
     DATABASE_ON_FIELD_NUMBER: _ClassVar[int]
     FILLERS_FIELD_NUMBER: _ClassVar[int]
+    FILLERS_OWN_FIELD_NUMBER: _ClassVar[int]
     task: int
     replica: ReplicaKey
     release: int
@@ -1008,7 +1009,8 @@ class Assignment(_message.Message):
     has_few_attempts: bool
     database_on: str
     fillers: _containers.RepeatedCompositeFieldContainer[Filler]
-    def __init__(self, task: _Optional[int] = ..., replica: _Optional[_Union[ReplicaKey, _Mapping]] = ..., release: _Optional[int] = ..., desired: _Optional[_Union[Desired, str]] = ..., spec: _Optional[_Union[TaskSpec, _Mapping]] = ..., trace: _Optional[str] = ..., beside: _Optional[_Mapping[str, int]] = ..., make_paths: _Optional[bool] = ..., allowed: _Optional[_Union[Words, _Mapping]] = ..., keep_unhealthy: _Optional[bool] = ..., reserved: _Optional[_Iterable[str]] = ..., started: _Optional[bool] = ..., ingress_port: _Optional[int] = ..., ingress_answers: _Optional[bool] = ..., starting: _Optional[bool] = ..., paths_to_make: _Optional[_Union[Words, _Mapping]] = ..., has_few_attempts: _Optional[bool] = ..., database_on: _Optional[str] = ..., fillers: _Optional[_Iterable[_Union[Filler, _Mapping]]] = ...) -> None: ...
+    fillers_own: bool
+    def __init__(self, task: _Optional[int] = ..., replica: _Optional[_Union[ReplicaKey, _Mapping]] = ..., release: _Optional[int] = ..., desired: _Optional[_Union[Desired, str]] = ..., spec: _Optional[_Union[TaskSpec, _Mapping]] = ..., trace: _Optional[str] = ..., beside: _Optional[_Mapping[str, int]] = ..., make_paths: _Optional[bool] = ..., allowed: _Optional[_Union[Words, _Mapping]] = ..., keep_unhealthy: _Optional[bool] = ..., reserved: _Optional[_Iterable[str]] = ..., started: _Optional[bool] = ..., ingress_port: _Optional[int] = ..., ingress_answers: _Optional[bool] = ..., starting: _Optional[bool] = ..., paths_to_make: _Optional[_Union[Words, _Mapping]] = ..., has_few_attempts: _Optional[bool] = ..., database_on: _Optional[str] = ..., fillers: _Optional[_Iterable[_Union[Filler, _Mapping]]] = ..., fillers_own: _Optional[bool] = ...) -> None: ...
 
 class Filler(_message.Message):
     __slots__ = ("service", "image", "image_digest", "pull_policy", "platform", "folders")

@@ -216,6 +216,7 @@ def test_a_node_is_told_all_of_an_assignment() -> None:
         has_few_attempts=True,
         database_on="n2",
         fillers=(Filler(service="db", image="db:1", folders={"data": "/data"}),),
+        fillers_own=True,
     )
     message = encoded(record, to_message(spec, types_pb2.TaskSpec))
 

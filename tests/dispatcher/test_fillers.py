@@ -82,6 +82,20 @@ def test_a_task_that_starts_again_needs_no_other_image():
     assert fillers_of(toy, first) == ()
 
 
+def test_a_volume_that_is_mounted_twice_may_be_filled_from_both_folders():
+    mounts = tuple(Mount(kind=MountKind.VOLUME, source="files", target=at) for at in ("/a", "/b"))
+    found = before_any_start(user("step"), user("a", "step", mounts=mounts))
+    assert fillers_of(*found) == (filler("a"), replace(filler("a"), folders={"files": "/b"}))
+
+
+@pytest.mark.parametrize("until", [Condition.COMPLETED, Condition.HEALTHY])
+def test_a_server_stays_the_owner_of_an_empty_volume_and_a_step_does_not(until):
+    web = user("web", depends_on=(Dependency(service="step", condition=until),))
+    toy, task = before_any_start(user("step"), web)
+    told = assignment(toy.state, task.id, Desired.RUN)
+    assert told.fillers_own is (until is Condition.COMPLETED)
+
+
 def test_an_image_is_named_once_for_a_folder():
     same = {"image": "a:1", "mount": {"target": "/a"}}
     found = before_any_start(user("step"), user("a", "step"), user("b", "step", **same))

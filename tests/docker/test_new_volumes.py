@@ -15,7 +15,10 @@ from tests.docker.test_docker_runtime import IMAGE, assignment
 
 pytestmark = pytest.mark.docker
 
-FILES = "mkdir /empty /site /app && touch /site/index /app/main && chown 100 /empty"
+FILES = (
+    "mkdir /empty /other /site /app && touch /site/index /app/main"
+    " && chown 100 /empty && chown 200 /other"
+)
 
 
 @pytest.fixture
@@ -80,6 +83,15 @@ def test_the_first_image_with_files_fills_it(  # noqa: PLR0917
     task = step(1, script, image, folders, **own)
     assert with_runtime(cluster, tmp_path, lambda made: output(engine, made, task)) == wanted
     assert helpers(engine, cluster) == []
+
+
+@pytest.mark.parametrize(("is_step", "wanted"), [(True, "200"), (False, "100")])
+def test_only_a_step_leaves_an_empty_volume_to_the_owner_of_a_later_image(
+    engine, cluster, image, tmp_path, is_step, wanted
+):
+    task = step(1, "stat -c %u /empty", image, ["/other"], target="/empty")
+    task = replace(task, fillers_own=is_step)
+    assert with_runtime(cluster, tmp_path, lambda made: output(engine, made, task)) == [wanted]
 
 
 @pytest.mark.parametrize(("script", "is_removed"), [("true", False), ("touch /volume/a", True)])

@@ -38,19 +38,21 @@ class NewVolumes:
         new = {one.source for one in mounts if await self._is_new(one, names)}
         return [one for one in (each.only(new) for each in assignment.fillers) if one.folders]
 
-    async def fill(self, assignment: Assignment, names: OwnVolumes) -> None:
+    async def fill(self, assignment: Assignment, names: OwnVolumes) -> Assignment:
         """Fill them from the task's own image, and then from the others. The first image with files
-        in its folder counts. Raises RuntimeFailure."""
+        in its folder counts. Returns the assignment for its own container. Raises
+        RuntimeFailure."""
         if not assignment.fillers:
-            return
+            return assignment
         await self._creations.refuse_repetition(assignment, self._name(assignment.task))
         await self.remove_left(assignment.task)
         others = await self.needed(assignment, names)
         new = {volume for one in others for volume in one.folders}
-        own = Filler.of(assignment.replica.service, assignment.spec).only(new)
-        for filler in (own, *others):
+        own = (one.only(new) for one in Filler.of(assignment.replica.service, assignment.spec))
+        for filler in (*own, *others):
             if filler.folders:
                 await self._fill_from(filler, assignment, names)
+        return _without_copying(assignment, new) if assignment.fillers_own else assignment
 
     async def remove_left(self, task: TaskId) -> None:
         """Remove the container that has filled volumes for a task, if there is one. Raises
@@ -91,6 +93,17 @@ class NewVolumes:
         task = replace(assignment, spec=replace(filler.spec, container=container))
         await self._creations.create(task, body, names, self._name(assignment.task))
         await self.remove_left(assignment.task)
+
+
+def _without_copying(assignment: Assignment, volumes: set[str]) -> Assignment:
+    """The engine would give those that are still empty the owner of the task's image again."""
+    container = assignment.spec.container
+    mounts = tuple(
+        replace(one, no_copy=True) if one.is_local and one.source in volumes else one
+        for one in container.mounts
+    )
+    spec = replace(assignment.spec, container=replace(container, mounts=mounts))
+    return replace(assignment, spec=spec)
 
 
 def _mounts_of(assignment: Assignment) -> Mapping[str, Mount]:

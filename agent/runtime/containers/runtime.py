@@ -350,14 +350,14 @@ class DockerRuntime:
         assignment = await self._volumes.with_nameless(assignment, declared, mounted)
         assignment = await self._volumes.have(assignment)
         await self._writers.refuse(assignment, declared)
-        known = (api.api_version, self._owner, assignment, self._address, networks)
         names = self._volumes.of(assignment.replica.owner.owner)
+        assignment = await self._new.fill(assignment, names)
+        known = (api.api_version, self._owner, assignment, self._address, networks)
         body = container_body(*known, names)
         body = with_files(body, assignment, self._places)
         body = with_joined(by_engine(body) if self._openings else body, container, joined)
         body = await in_slice(self._engine, body)
         body = {**body, "Image": await self._images.name_of(container)}
-        await self._new.fill(assignment, names)
         identity = await self._creations.create(assignment, adjust(body), names)
         self._containers.know(assignment.task, identity)
         return identity
