@@ -76,7 +76,7 @@ def _is_one_for_all_nodes(mount: Mount) -> bool:
 
 
 def _has_several(service: ServiceSpec) -> bool:
-    most = service.autoscale.most if service.autoscale else service.replicas
+    most = service.autoscale.bounded(2) if service.autoscale else service.replicas
     return not service.is_job and (service.is_global or most > 1)
 
 

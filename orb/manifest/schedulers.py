@@ -29,7 +29,7 @@ def warn_of_schedulers(app: AppSpec, context: Context) -> None:
                 f"{harm}: in a release, its new task starts before the old one stops",
                 "Write `order: stop-first` in its `deploy.update_config`.",
             )
-        if service.autoscale and service.autoscale.most > 1:
+        if service.autoscale and service.autoscale.bounded(2) > 1:
             context.problems.warn(place, f"{harm}: it autoscales", "Remove its `autoscale`.")
 
 

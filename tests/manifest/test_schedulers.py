@@ -33,8 +33,11 @@ def test_one_that_starts_first_is_warned_of(tmp_path: Path, name: str, settings:
     ]
 
 
-def test_one_that_autoscales_is_warned_of(tmp_path: Path) -> None:
-    beat = f"beat: {{image: app, {STOPS_FIRST}, x-orb: {{autoscale: {{max: 2}}}}}}"
+@pytest.mark.parametrize(
+    "bounds", ["max: 2", "max: 1, schedule: [{cron: '0 8 * * *', max: 3}, {cron: '0 9 * * *'}]"]
+)
+def test_one_that_autoscales_is_warned_of(tmp_path: Path, bounds: str) -> None:
+    beat = f"beat: {{image: app, {STOPS_FIRST}, x-orb: {{autoscale: {{{bounds}}}}}}}"
     assert said(tmp_path, beat) == [f"beat {HARM}: it autoscales"]
 
 
