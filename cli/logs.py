@@ -5,6 +5,7 @@ With `--grep`, the nodes search, and only matching lines are sent.
 
 import re
 import zlib
+from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
@@ -21,7 +22,7 @@ from cli.safe_output import without_sequences
 from cli.scope import Scope, with_scope
 from cli.screen import note
 from orb.cluster import LogLine
-from orb.errors import InvalidInput
+from orb.errors import InvalidInput, NotFound
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -95,7 +96,7 @@ def logs(
     either. The codes of colours count as text, so write `ERROR.*timeout` for coloured output.
 
     Without a name it shows the app of the manifest in this folder, or the only app. --grep searches
-    all apps.
+    all apps, and all environments unless one is chosen. A service goes before an app of its name.
 
     Earlier tasks of a replica come first, each with a line at its end; with --tail only the newest.
 
@@ -115,17 +116,20 @@ def logs(
         previous=previous,
     )
     matching = None if pattern is None else LineFilter(pattern, ignore_case=ignore_case)
-    shown = LineFormatter(timestamps=timestamps, prefix=not no_prefix)
+    shown = LineFormatter(timestamps=timestamps, prefix=not no_prefix, usual=scope.environment)
 
     async def work(client: "Client") -> None:
         meant = await _meant(client, query.environment, name, everywhere=pattern is not None)
-        async for line in _lines(client, replace(query, name=meant), matching):
+        asked = replace(query, name=meant)
+        async for line in _lines(client, asked, matching, chosen=scope.filter_environment):
             if line.stream == ORB:
                 note(f"{line.replica}: {line.text}" if line.replica else line.text)
             elif output != "json":
                 shown.show(line, raw=raw)
             elif line.stream != END:
-                print_compact(as_json(line))
+                print_compact(
+                    as_json(replace(line, environment=line.environment or query.environment))
+                )
 
     scope.run(work)
 
@@ -133,17 +137,32 @@ def logs(
 async def _meant(client: "Client", environment: str, name: str, *, everywhere: bool) -> str:
     """The full name. An empty one stands for the app of the manifest in this folder, or the only
     app; with *everywhere* it stays empty. Raises NotFound, InvalidInput."""
-    if name or everywhere:
-        return await from_here(client, environment, name) if name else ""
+    if name:
+        meant = await from_here(client, environment, name)
+        if others := [
+            one for one in await _beside_namesake(client, environment, name) if one != name
+        ]:
+            note(f"this shows only the service {name}; its app {name} also has {', '.join(others)}")
+        return meant
+    if everywhere:
+        return ""
     app = (await find_app(client, environment, "", strict=False)).app
-    views = await client.services(Query(kind="services", environment=environment, app=app))
-    services = sorted(view.name for view in views)
-    if app in services and len(services) > 1:  # servers take the name for that of the service
+    if len(services := await _beside_namesake(client, environment, app)) > 1:
         raise InvalidInput(
             f"{app!r} is an app and also one of its services",
             remedy=f"name a service: {', '.join(services)}",
         )
     return app
+
+
+async def _beside_namesake(client: "Client", environment: str, app: str) -> list[str]:
+    """The services of the app, if one has its name. Servers take the name for that service."""
+    if {".", "/"}.isdisjoint(app):
+        with suppress(NotFound):
+            views = await client.services(Query(kind="services", environment=environment, app=app))
+            names = sorted(view.name for view in views if view.app == app)
+            return names if app in names else []
+    return []
 
 
 class LineFilter:
@@ -169,8 +188,11 @@ class LineFilter:
         """Whether the line matches."""
         return self._pattern.search(line.text) is not None
 
-    async def search(self, client: "Client", query: "LogQuery") -> "AsyncIterator[LogLine]":
-        """Search on all nodes; returns the newest matches, oldest first. Raises OrbError."""
+    async def search(
+        self, client: "Client", query: "LogQuery", chosen: str = ""
+    ) -> "AsyncIterator[LogLine]":
+        """Search on all nodes; returns the newest matches, oldest first. A *chosen* environment
+        also limits the search of a node. Raises OrbError."""
         from orb.cluster import LogLine
         from orb.v1 import control_pb2, types_pb2
         from orb.wire import to_record
@@ -184,19 +206,20 @@ class LineFilter:
             ignore_case=self._ignore_case,
             since=query.since or 0,
             limit=query.tail or 0,
+            only_environment=bool(chosen),
         )
         async for message in client.channels.stream("SearchLogs", request, types_pb2.LogLine):
             yield to_record(message, LogLine)
 
 
 async def _lines(
-    client: "Client", query: LogQuery, matching: LineFilter | None
+    client: "Client", query: LogQuery, matching: LineFilter | None, *, chosen: str
 ) -> "AsyncIterator[LogLine]":
     """All lines or only matching ones. The nodes search, unless new lines are followed."""
     if query.previous:
         check_supported(await client.status(), "--previous")
     if matching is not None and not query.follow:
-        async for line in matching.search(client, query):
+        async for line in matching.search(client, query, chosen):
             yield line
         return
     async for line in client.logs(query):
@@ -207,7 +230,9 @@ async def _lines(
 class LineFormatter:
     """Formats lines; the prefixes are as wide as the widest one so far."""
 
-    def __init__(self, *, timestamps: bool, prefix: bool) -> None:
+    def __init__(self, *, timestamps: bool, prefix: bool, usual: str = "") -> None:
+        """Prefixes name each environment but the *usual* one."""
+        self._usual = {"", usual}
         self._timestamps = timestamps
         self._prefix = prefix
         self._wide = 0
@@ -228,9 +253,10 @@ class LineFormatter:
         """The prefix of a line: replica and time."""
         words = []
         if self._prefix:
-            self._wide = max(self._wide, len(line.replica))
-            place = zlib.crc32(line.replica.encode())
-            title = click.style(line.replica.ljust(self._wide), fg=colour_of(place))
+            name = line.replica
+            name += "" if line.environment in self._usual else f" in {line.environment}"
+            self._wide = max(self._wide, len(name))
+            title = click.style(name.ljust(self._wide), fg=colour_of(zlib.crc32(name.encode())))
             words.append(f"{title} |")
         if self._timestamps:
             words.append(local_time(line.time, precise=True))

@@ -362,3 +362,5 @@ class LogLine:
     stream: str
     """`stdout`, `stderr`, or `orb` for a message of Orb between the lines."""
     text: str
+    environment: str = ""
+    """Only set by a search."""

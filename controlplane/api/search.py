@@ -38,14 +38,18 @@ async def search(
     parts: Parts, reading: Reading, request: pb.SearchLogsRequest, write: Write
 ) -> None:
     """Write the newest matching lines. Raises NotFound, InvalidInput."""
-    looking = _Search(parts, request, _limit(request))
-    tasks = _by_node((await reading.look(stale=False)).state, request)
+    limit, state = _limit(request), (await reading.look(stale=False)).state
+    asked = Asked(request.environment, request.name)
+    key = resolve(state, asked, app_before_node=True).key if request.name else None
+    looking = _Search(parts, request, limit, with_app=not isinstance(key, tuple))
+    tasks = _by_node(state, _asked(state, request, key))
     async with asyncio.TaskGroup() as group:
         for node, some in tasks.items():
             group.create_task(looking.ask(node, some), name=f"search on {node}")
     for line in looking.newest.in_order():
         await write(line)
-    for text in looking.told():
+    where = f" in environment {request.environment}" if request.environment else ""
+    for text in looking.told() if tasks else [f"there are no tasks to search{where}"]:
         now = parts.clock.now()
         await write(LogLine(replica="", task="", node="", time=now, stream=ORB, text=text))
 
@@ -53,8 +57,10 @@ async def search(
 class _Search:
     """One search on several nodes."""
 
-    def __init__(self, parts: Parts, request: pb.SearchLogsRequest, limit: int) -> None:
-        self.newest = _Newest(limit)
+    def __init__(
+        self, parts: Parts, request: pb.SearchLogsRequest, limit: int, *, with_app: bool
+    ) -> None:
+        self.newest, self._with_app = _Newest(limit), with_app
         self._relays, self._request, self._limit = parts.dispatcher.relays, request, limit
         self._turn = asyncio.Semaphore(NODES_AT_ONCE)
         self._troubles: dict[NodeName, str] = {}
@@ -93,7 +99,7 @@ class _Search:
     def _take(self, node: NodeName, tasks: Mapping[int, Task], chunk: agent_pb2.LogChunk) -> None:
         for line in chunk.lines:
             if line.task in tasks:
-                self.newest.add(_line(tasks[line.task], line, with_app=not self._request.name))
+                self.newest.add(_line(tasks[line.task], line, with_app=self._with_app))
         if chunk.error:
             self._troubles[node] = chunk.error
 
@@ -107,10 +113,10 @@ def _limit(request: pb.SearchLogsRequest) -> int:
     return request.limit or LINES
 
 
-def _by_node(state: State, request: pb.SearchLogsRequest) -> dict[NodeName, dict[int, Task]]:
-    """The tasks to search, by number, on each node. Raises NotFound, InvalidInput."""
+def _by_node(state: State, asked: Iterable[Task]) -> dict[NodeName, dict[int, Task]]:
+    """The tasks to search, by number, on each node."""
     found: dict[NodeName, dict[int, Task]] = {}
-    for task in _asked(state, request):
+    for task in asked:
         if task.node in state.nodes:
             found.setdefault(task.node, {})[task.id] = task
     return {
@@ -118,15 +124,16 @@ def _by_node(state: State, request: pb.SearchLogsRequest) -> dict[NodeName, dict
     }
 
 
-def _asked(state: State, request: pb.SearchLogsRequest) -> Iterable[Task]:
-    """The requested tasks, including those of removed replicas. Raises NotFound, InvalidInput."""
+def _asked(
+    state: State, request: pb.SearchLogsRequest, key: NodeName | tuple[object, ...] | None
+) -> Iterable[Task]:
+    """The tasks of the named *key*, or all, including those of removed replicas."""
     tasks = state.tasks.values()
-    if not request.name:
-        return [one for one in tasks if request.environment in {"", one.replica.environment}]
-    key = resolve(state, Asked(request.environment, request.name)).key
-    if isinstance(key, str):
-        return [one for one in tasks if one.node == key]
-    return [one for one in tasks if one.replica[: len(key)] == key]
+    if isinstance(key, tuple):
+        return [one for one in tasks if one.replica[: len(key)] == key]
+    wanted = request.environment if key is None or request.only_environment else ""
+    there = (one for one in tasks if key in {None, one.node})
+    return [one for one in there if wanted in {"", one.replica.environment}]
 
 
 def _line(task: Task, line: agent_pb2.OutputLine, *, with_app: bool) -> LogLine:
@@ -138,6 +145,7 @@ def _line(task: Task, line: agent_pb2.OutputLine, *, with_app: bool) -> LogLine:
         time=Millis(line.at),
         stream=line.stream,
         text=line.text,
+        environment=task.replica.environment,
     )
 
 

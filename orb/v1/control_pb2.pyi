@@ -728,20 +728,22 @@ class LogOrigin(_message.Message):
     def __init__(self, since: _Optional[int] = ..., tailed: _Optional[_Iterable[int]] = ..., skipped: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class SearchLogsRequest(_message.Message):
-    __slots__ = ("environment", "name", "pattern", "ignore_case", "since", "limit")
+    __slots__ = ("environment", "name", "pattern", "ignore_case", "since", "limit", "only_environment")
     ENVIRONMENT_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     PATTERN_FIELD_NUMBER: _ClassVar[int]
     IGNORE_CASE_FIELD_NUMBER: _ClassVar[int]
     SINCE_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
+    ONLY_ENVIRONMENT_FIELD_NUMBER: _ClassVar[int]
     environment: str
     name: str
     pattern: str
     ignore_case: bool
     since: int
     limit: int
-    def __init__(self, environment: _Optional[str] = ..., name: _Optional[str] = ..., pattern: _Optional[str] = ..., ignore_case: _Optional[bool] = ..., since: _Optional[int] = ..., limit: _Optional[int] = ...) -> None: ...
+    only_environment: bool
+    def __init__(self, environment: _Optional[str] = ..., name: _Optional[str] = ..., pattern: _Optional[str] = ..., ignore_case: _Optional[bool] = ..., since: _Optional[int] = ..., limit: _Optional[int] = ..., only_environment: _Optional[bool] = ...) -> None: ...
 
 class ExecStart(_message.Message):
     __slots__ = ("environment", "name", "command", "tty", "stdin", "rows", "columns", "hook")

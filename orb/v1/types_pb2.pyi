@@ -1995,20 +1995,22 @@ class StatusView(_message.Message):
     def __init__(self, leader: _Optional[str] = ..., servers: _Optional[_Iterable[_Union[ServerView, _Mapping]]] = ..., nodes: _Optional[_Mapping[str, int]] = ..., services: _Optional[_Mapping[str, int]] = ..., problems: _Optional[_Iterable[str]] = ..., brake_since: _Optional[int] = ..., reserved: _Optional[_Union[Amounts, _Mapping]] = ..., resources: _Optional[_Union[Amounts, _Mapping]] = ..., index: _Optional[int] = ..., age_ms: _Optional[int] = ..., rollouts: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class LogLine(_message.Message):
-    __slots__ = ("replica", "task", "node", "time", "stream", "text")
+    __slots__ = ("replica", "task", "node", "time", "stream", "text", "environment")
     REPLICA_FIELD_NUMBER: _ClassVar[int]
     TASK_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
     TIME_FIELD_NUMBER: _ClassVar[int]
     STREAM_FIELD_NUMBER: _ClassVar[int]
     TEXT_FIELD_NUMBER: _ClassVar[int]
+    ENVIRONMENT_FIELD_NUMBER: _ClassVar[int]
     replica: str
     task: str
     node: str
     time: int
     stream: str
     text: str
-    def __init__(self, replica: _Optional[str] = ..., task: _Optional[str] = ..., node: _Optional[str] = ..., time: _Optional[int] = ..., stream: _Optional[str] = ..., text: _Optional[str] = ...) -> None: ...
+    environment: str
+    def __init__(self, replica: _Optional[str] = ..., task: _Optional[str] = ..., node: _Optional[str] = ..., time: _Optional[int] = ..., stream: _Optional[str] = ..., text: _Optional[str] = ..., environment: _Optional[str] = ...) -> None: ...
 
 class ImagePart(_message.Message):
     __slots__ = ("head", "chunk", "end", "error", "about")

@@ -4,6 +4,8 @@ import asyncio
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from controlplane.api.search import BYTES_MAX
 from orb.v1 import agent_pb2
 from orb.v1 import control_pb2 as pb
@@ -102,3 +104,25 @@ def test_a_node_whose_agent_cannot_search_is_named_at_once(tmp_path: Path) -> No
     assert [line.text for line in serve(tmp_path, story)] == [
         "n1: its agent runs Orb 0.1, which cannot search: upgrade it"
     ]
+
+
+@pytest.mark.parametrize("environment", ["default", "other"])
+def test_lines_of_a_node_name_their_app_and_environment(tmp_path: Path, environment: str) -> None:
+    question = {"pattern": "line", "name": "n1", "environment": environment}
+
+    async def story(served: Serving) -> tuple[Any, list[Any]]:
+        return await search(served, await running(served), **question)
+
+    found = {(line.environment, line.replica) for line in serve(tmp_path, story)[1] if line.task}
+    assert found == {("default", "shop.web/1"), ("default", "shop.web/2")}
+
+
+@pytest.mark.parametrize("name", ["", "n1"])
+def test_a_search_of_an_environment_without_tasks_says_so(tmp_path: Path, name: str) -> None:
+    async def story(served: Serving) -> list[Any]:
+        await running(served)
+        chosen = {"environment": "prdo", "only_environment": True}
+        return await lines_of(served, pattern="line", name=name, **chosen)
+
+    said = [line.text for line in serve(tmp_path, story)]
+    assert said == ["there are no tasks to search in environment prdo"]

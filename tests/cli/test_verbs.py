@@ -578,6 +578,22 @@ def test_a_search_asks_all_nodes_and_tells_troubles_beside_the_lines(
     ]
 
 
+def test_a_search_names_other_environments(orbctl: Orbctl, cluster: FakeCluster) -> None:
+    line = replace(a_log_line("x"), replica="web/1")
+    cluster.lines = [replace(line, environment=name) for name in ("default", "prod")]
+    assert orbctl("logs", "--grep", "x").stdout == "web/1 | x\nweb/1 in prod | x\n"
+    orbctl("logs", "n1", "--grep", "x", "-e", "prod")
+    assert [one.only_environment for one in cluster.asked("SearchLogs")] == [False, True]
+
+
+def test_logs_say_if_the_name_of_an_app_means_its_service(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    cluster.services = [a_service_view("shop"), a_service_view("db")]
+    said = "this shows only the service shop; its app shop also has db\n"
+    assert [orbctl("logs", name).stderr for name in ("shop", "db", "shop.shop")] == [said, "", ""]
+
+
 def test_a_search_for_no_lines_shows_none(orbctl: Orbctl, cluster: FakeCluster) -> None:
     cluster.lines = [a_log_line("a timeout")]
     result = orbctl("logs", "--grep", "timeout", "--tail", "0")
