@@ -42,6 +42,8 @@ from controlplane.state import colocation
 from controlplane.state.commands import CreateTasks, StopTasks
 from controlplane.state.last_tasks import (
     ended_by_itself,
+    gets_no_next_task,
+    last_placed,
     runs_once,
     without_outlived,
 )
@@ -272,11 +274,29 @@ def why_it_is_kept(survey: Survey, task: Task) -> str:
     whole = None if service is None else place_of(survey.state, service, task.replica)
     if whole is None or not survey.keeps(whole.service, whole.replica) or is_bound(survey, task):
         return ""
+    if why := _why_its_container_stays(survey, task):
+        return why
     for place in survey.parts(whole):
         if task in place.wanted and must_stop_first(survey, place):
             if _follows_later(survey, place):
                 return ""
             return _why_update_is_first(survey, place) or why_no_node_takes(survey, place)
+    return ""
+
+
+def _why_its_container_stays(survey: Survey, task: Task) -> str:
+    """Why a task cannot leave a container that has ended, and whose volumes it has; else empty. Its
+    next task would find none to join on another node."""
+    state = survey.state
+    has_volumes = task.beside and state.spec_of(task).container.volumes_from
+    for key in colocation.leaders_of(state, task) if has_volumes else ():
+        other, last = state.services.get(key.owner), last_placed(state, key)
+        if other and last and last.node == task.node and gets_no_next_task(state, other, key):
+            restart = f"orbctl restart {key.app}.{key.service} -e {key.environment}"
+            return (
+                f"it has the volumes of {key.name}, which has ended there: `{restart}` runs that "
+                "again on another node"
+            )
     return ""
 
 
@@ -338,6 +358,8 @@ def _to_move(survey: Survey, leaving: Sequence[Place], plan: DrainPlan) -> Itera
         if has_to_stop_first and (plan.is_full or _follows_later(survey, place)):
             continue
         if cannot_stop(survey, place) or _why_update_is_first(survey, place):
+            continue
+        if _why_its_container_stays(survey, place.wanted[-1]):
             continue
         if has_to_stop_first and why_it_fits_nowhere(survey, place, place.revision):
             continue

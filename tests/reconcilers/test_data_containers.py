@@ -5,12 +5,14 @@ from pathlib import Path
 
 import pytest
 
-from controlplane.state.commands import ApplyApp
+from controlplane.reconcilers.drain import why_it_is_kept
+from controlplane.state.commands import ApplyApp, RestartServices
 from controlplane.state.release_tasks import with_other_volumes
 from controlplane.state.tables import Task
-from orb.lifecycle import TaskState
-from orb.spec import Dependency, Placement, RestartCondition, ServiceSpec
+from orb.lifecycle import Availability, TaskState
+from orb.spec import Dependency, Placement, RestartCondition, ServiceSpec, UpdateOrder
 from orb.work import Report
+from tests.api.looks import a_look
 from tests.factories import a_service_spec, a_task_spec, a_volume
 from tests.manifest.loading import loaded
 from tests.reconcilers.settling import failed
@@ -111,3 +113,23 @@ def test_it_gets_a_new_task_with_other_volumes(
 def test_earlier_rules_leave_its_task(tmp_path: Path) -> None:
     before, after = (shop(tmp_path, volumes).spec for volumes in ("/d", "/e"))
     assert [with_other_volumes(before, after, rules) for rules in (2, 3)] == [(), ("db",)]
+
+
+@pytest.mark.parametrize("order", [UpdateOrder.STOP_FIRST, UpdateOrder.START_FIRST])
+def test_a_drain_leaves_it_running_until_its_container_has_run_elsewhere(order) -> None:
+    cluster, server = Real(behaviour=completes), db("db:1")
+    step = replace(data("x", "n1"), task=a_task_spec())
+    cluster.apply_app(step, replace(server, update=replace(server.update, order=order)))
+    cluster.run(40, step_ms=1_000)
+    old = newest(cluster, "db/1")
+    cluster.set_availability(old.node, Availability.DRAINING)
+    cluster.run(60, step_ms=1_000)
+    assert cluster.living() == [f"db/1@{old.node} r1 RUNNING"]
+    assert why_it_is_kept(replace(a_look(cluster.state), now=cluster.now).survey, old) == (
+        "it has the volumes of data/1, which has ended there: "
+        "`orbctl restart shop.data -e default` runs that again on another node"
+    )
+    cluster.do(RestartServices(app=old.replica.owner.owner, services=("data",)))
+    cluster.run(60, step_ms=1_000)
+    new = newest(cluster, "data/1").node
+    assert (cluster.living(), new != old.node) == ([f"db/1@{new} r1 RUNNING"], True)
