@@ -94,6 +94,15 @@ def test_only_a_step_leaves_an_empty_volume_to_the_owner_of_a_later_image(
     assert with_runtime(cluster, tmp_path, lambda made: output(engine, made, task)) == [wanted]
 
 
+def test_a_second_attempt_of_a_step_leaves_it_to_that_owner_too(engine, cluster, image, tmp_path):
+    tasks = [step(n, "stat -c %u /empty", image, ["/other"], target="/empty") for n in (1, 2)]
+
+    async def work(runtime):
+        return [await output(engine, runtime, replace(one, fillers_own=True)) for one in tasks]
+
+    assert with_runtime(cluster, tmp_path, work) == [["200"], ["200"]]
+
+
 @pytest.mark.parametrize(("script", "is_removed"), [("true", False), ("touch /volume/a", True)])
 def test_a_volume_that_was_used_needs_no_other_image(
     engine, cluster, image, tmp_path, script, is_removed

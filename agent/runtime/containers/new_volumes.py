@@ -90,7 +90,9 @@ class NewVolumes:
         body = {"Image": image, "Cmd": ["none"], "Labels": labels, "HostConfig": host}
         user = assignment.spec.container.user  # it keeps its access to an empty volume
         container = replace(filler.spec.container, mounts=mounts, user=user)
-        task = replace(assignment, spec=replace(filler.spec, container=container))
+        task = replace(
+            assignment, spec=replace(filler.spec, container=container), fillers_own=False
+        )
         await self._creations.create(task, body, names, self._name(assignment.task))
         await self.remove_left(assignment.task)
 
