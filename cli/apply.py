@@ -24,7 +24,7 @@ from cli.apply_release import (
     warn_of_ignored_settings,
     with_other_services,
 )
-from cli.failed_applies import note_attempt
+from cli.failed_applies import note_attempt, note_environment
 from cli.fetching import fetch_images, no_fetch_option, question
 from cli.formatting import plain
 from cli.naming import COUNT_MAX
@@ -265,7 +265,9 @@ async def _as_planned(
     Conflict, InvalidInput."""
     from cli.planfile import read
 
+    note_environment(scope.environment_name or "")
     request, base, services = read(file, scope)
+    note_environment(request.environment)
     note_attempt(request.spec.name)
     declared = Declared.of(request, services)
     if fetch:

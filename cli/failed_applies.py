@@ -26,7 +26,8 @@ decision, and may be urgent."""
 
 _FILE: Final = "failed-applies.json"
 _ATTEMPT: Final = "orb.attempt"
-"""The key of the attempt in the data of a command."""
+_ENVIRONMENT: Final = "orb.environment-of-plan"
+"""Keys in the data of a command."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -48,9 +49,16 @@ class Attempt:
         return self.place in {"", place} and self.app in {"", app} and not is_outdated
 
 
-def place_of(scope: Scope) -> str:
-    """The cluster and environment of a command. Raises OrbError."""
-    return f"{','.join(sorted(scope.context().servers))} {scope.environment}"
+def place_of(scope: Scope, environment: str | None = None) -> str:
+    """The cluster and environment of a command, or that *environment*. Raises OrbError."""
+    return f"{','.join(sorted(scope.context().servers))} {environment or scope.environment}"
+
+
+def note_environment(environment: str) -> None:
+    """Remember the environment of a saved plan, which may not be that of the command. Empty while
+    it is unknown."""
+    if command := click.get_current_context(silent=True):
+        command.meta[_ENVIRONMENT] = environment
 
 
 def note_attempt(app: str, release: int = 0) -> None:
@@ -88,7 +96,8 @@ def _store_failure(root: click.Context) -> None:
 
 def _attempt(root: click.Context) -> Attempt:
     scope: Scope | None = root.meta.get(SCOPE_OF_COMMAND)
-    place = place_of(scope) if scope is not None and scope.uses_cluster else ""
+    planned: str | None = root.meta.get(_ENVIRONMENT)
+    place = place_of(scope, planned) if scope and scope.uses_cluster and planned != "" else ""
     known: Attempt = root.meta.get(_ATTEMPT, Attempt())
     return replace(known, place=place, ended=now())
 

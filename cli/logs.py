@@ -116,6 +116,7 @@ def logs(
         previous=previous,
     )
     matching = None if pattern is None else LineFilter(pattern, ignore_case=ignore_case)
+    known = query.environment if follow or pattern is None else ""  # a search may span several
     shown = LineFormatter(timestamps=timestamps, prefix=not no_prefix, usual=scope.environment)
 
     async def work(client: "Client") -> None:
@@ -127,9 +128,7 @@ def logs(
             elif output != "json":
                 shown.show(line, raw=raw)
             elif line.stream != END:
-                print_compact(
-                    as_json(replace(line, environment=line.environment or query.environment))
-                )
+                print_compact(as_json(replace(line, environment=line.environment or known)))
 
     scope.run(work)
 

@@ -123,6 +123,9 @@ def print_views(kind: str, views: Sequence[View], output: str) -> None:
     elif output == "name":
         for view in views:
             click.echo(name_of(kind, view))
+        if len(places := {getattr(view, "environment", "") for view in views} - {""}) > 1:
+            listed = ", ".join(sorted(places))
+            click.echo(f"warning: these names are of {listed}: choose one with -e", err=True)
     elif views:
         for line in view_table(kind, views, now(), wide=output == "wide"):
             click.echo(line)

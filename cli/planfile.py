@@ -12,6 +12,7 @@ from google.protobuf.message import DecodeError
 
 from cli.output import JSON_VERSION, as_json
 from cli.scope import Scope
+from cli.screen import note
 from cli.suggestions import suggest_environment
 from orb.cluster import PlanView
 from orb.errors import InvalidInput
@@ -135,6 +136,7 @@ def read(path: Path, scope: Scope) -> Planned:
             remedy=f"plan for {environment!r}, or remove -e",
         )
     if request.environment != scope.environment:
+        note(f"{path} is a plan for the environment {request.environment}, not {scope.environment}")
         suggest_environment(request.environment)
     return Planned(request, base, services)
 

@@ -278,7 +278,7 @@ class Changes:
             await self._proposed(command, request, author)
         except NotFound as error:
             remedy = "`orbctl secret ls` lists secrets, and `orbctl registry ls` logins"
-            raise NotFound(error.message, remedy=remedy) from None
+            raise NotFound(f"{error.message} in environment {environment}", remedy=remedy) from None
         return pb.RemoveSecretReply()
 
     async def set_trust(self, request: pb.SetTrustRequest, author: str) -> pb.SetTrustReply:

@@ -58,7 +58,7 @@ def _note_on_secrets(state: State, release: Release, service: Service) -> str:
     what = f"secrets {listed(own)} have" if own[1:] else f"secret {own[0]} has"
     return (
         f"; its {what} changed, which is not rolled back: if that is the cause, store a working "
-        "content with `orbctl secret set`"
+        f"content with `orbctl secret set {own[0]} -e {release.app.environment}`"
     )
 
 

@@ -53,7 +53,9 @@ def test_batches_are_small_and_a_long_line_goes_alone() -> None:
 
 def test_the_format_of_a_batch() -> None:
     one = r'{"replica":"web/1","task":"1","node":"n1","time":2,"stream":"stdout","text":"é\u0000"}'
+    now = one[:-1] + ',"environment":""}'
 
-    assert packed([a_line("é\0")] * 2).text == f"[{one},{one}]"
+    assert packed([a_line("é\0")] * 2).text == f"[{now},{now}]"
+    assert unpacked(a_line(f"[{one}]", BATCH)) == [a_line("é\0")]
     with pytest.raises(InvalidInput):
         unpacked(a_line(one, BATCH))

@@ -11,7 +11,7 @@ import pytest
 
 from cli.failed_applies import FOLLOWS_WITHIN_MS
 from tests.cli.conftest import PATIENT_ORBCTL, Orbctl
-from tests.cli.fake_control import FakeCluster, a_release_view, a_service_view
+from tests.cli.fake_control import FakeCluster, Refusal, a_release_view, a_service_view
 from tests.cli.test_rollout import undone
 
 MANIFEST = "application: shop\nimage: app:v1\nreplicas: 3\nport: 80\n"
@@ -153,3 +153,21 @@ def test_a_plan_is_refused_like_its_undo(orbctl: Orbctl) -> None:
     result = orbctl("undo", "--plan", "--expect", "1")
     assert (result.exit_code, result.stderr) == (1, orbctl("undo", "--expect", "1").stderr)
     assert orbctl("undo", "--plan", "--expect", "2").output == orbctl("undo", "--plan").output
+
+
+@pytest.mark.parametrize("is_damaged", [False, True])
+def test_a_failed_plan_counts_for_its_own_environment(
+    orbctl: Orbctl, cluster: FakeCluster, home: Path, *, is_damaged: bool
+) -> None:
+    file = home / "prod.plan"
+    cluster.services = [replace(one, environment="prod") for one in cluster.services]
+    cluster.releases = [replace(one, environment="prod") for one in cluster.releases]
+    assert orbctl("plan", "-e", "prod", "-o", str(file)).exit_code == 0
+    if is_damaged:
+        file.write_bytes(file.read_bytes()[:-20])
+    cluster.refusals.append(Refusal(error="InvalidInput", details="no", method="Apply"))
+    failed = orbctl("apply", str(file))
+    said = f"{file} is a plan for the environment prod, not default" in failed.stderr
+    assert (failed.exit_code, said) == (2, not is_damaged)
+    result = orbctl("undo", "-d", "-e", "prod")
+    assert ("an `apply` has just failed" in result.stderr, undone(cluster)) == (True, [])

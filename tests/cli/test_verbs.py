@@ -632,3 +632,10 @@ def test_a_replica_has_no_further_index(orbctl: Orbctl, cluster: FakeCluster) ->
     result = orbctl("exec", "--index", "2", "web/1", "ls")
     assert (result.exit_code, cluster.asked("Exec")) == (2, [])
     assert "'web/1' is already a replica" in result.stderr
+
+
+def test_names_of_several_environments_get_a_warning(orbctl: Orbctl, cluster: FakeCluster) -> None:
+    cluster.services = [a_service_view(), replace(a_service_view(), environment="prod")]
+    result = orbctl("ls", "-o", "name")
+    warning = "warning: these names are of default, prod: choose one with -e\n"
+    assert (result.stdout, result.stderr) == ("shop.web\n" * 2, warning)

@@ -164,7 +164,7 @@ def test_late_crashes_name_the_secret_and_the_way_out(order: UpdateOrder, second
     toy.run(300, 2_000)
     assert toy.release()[2].partition("exit code 1")[2] == (
         "; its secret pass has changed, which is not rolled back: if that is the cause, store a "
-        "working content with `orbctl secret set`"
+        "working content with `orbctl secret set pass -e default`"
     )
     set_secret(toy, b"good")
     toy.run(90, 2_000)
