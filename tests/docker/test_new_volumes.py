@@ -94,13 +94,14 @@ def test_only_a_step_leaves_an_empty_volume_to_the_owner_of_a_later_image(
     assert with_runtime(cluster, tmp_path, lambda made: output(engine, made, task)) == [wanted]
 
 
-def test_a_second_attempt_of_a_step_leaves_it_to_that_owner_too(engine, cluster, image, tmp_path):
-    tasks = [step(n, "stat -c %u /empty", image, ["/other"], target="/empty") for n in (1, 2)]
+def test_further_steps_keep_that_owner_only_in_the_same_release(engine, cluster, image, tmp_path):
+    steps = (step(n, "stat -c %u /empty", image, ["/other"], target="/empty") for n in (1, 2, 3))
+    tasks = [replace(one, fillers_own=True, release=2 if one.task == 3 else 1) for one in steps]
 
     async def work(runtime):
-        return [await output(engine, runtime, replace(one, fillers_own=True)) for one in tasks]
+        return [await output(engine, runtime, one) for one in tasks]
 
-    assert with_runtime(cluster, tmp_path, work) == [["200"], ["200"]]
+    assert with_runtime(cluster, tmp_path, work) == [["200"], ["200"], ["100"]]
 
 
 @pytest.mark.parametrize(("script", "is_removed"), [("true", False), ("touch /volume/a", True)])

@@ -106,8 +106,7 @@ class Creations:
                 self._save()
                 # The owner of a folder that the manifest names is not the work of a step.
                 own = (one for key, one in empty.items() if key not in ours.may_hang_on)
-                user, is_step = assignment.spec.container.user, assignment.fillers_own
-                async with keeping_access(own, user, is_step=is_step):
+                async with keeping_access(own, assignment.spec.container.user):
                     with self._noting_silence(name, ours):
                         identity = await self._request(assignment, body, name)
         finally:

@@ -3,9 +3,11 @@
 The engine does that when it creates a container, so each image gets one that never starts.
 """
 
+from collections import deque
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from typing import Final
 
 import docker.errors
 
@@ -22,6 +24,8 @@ from orb.spec import Mount
 from orb.work import Assignment
 
 log = Logger("volumes")
+FILLED_MAX: Final = 1_000
+"""Filled volumes that are remembered for further steps and attempts of their release."""
 
 
 class NewVolumes:
@@ -30,6 +34,8 @@ class NewVolumes:
     def __init__(self, engine: Engine, owner: Owner, images: Images, creations: Creations) -> None:
         self._engine, self._owner = engine, owner
         self._images, self._creations = images, creations
+        self._filled: deque[tuple[str, int]] = deque(maxlen=FILLED_MAX)
+        """The volumes that were filled, each with its release."""
 
     async def needed(self, assignment: Assignment, names: OwnVolumes) -> Sequence[Filler]:
         """The fillers of a task, for its new volumes only. Raises RuntimeFailure."""
@@ -52,7 +58,11 @@ class NewVolumes:
         for filler in (*own, *others):
             if filler.folders:
                 await self._fill_from(filler, assignment, names)
-        return _without_copying(assignment, new) if assignment.fillers_own else assignment
+        mounts = _mounts_of(assignment)
+        keys = {name: (names.called(one), assignment.release) for name, one in mounts.items()}
+        self._filled += (keys[name] for name in new)
+        filled = {name for name, key in keys.items() if key in self._filled}
+        return _without_copying(assignment, filled) if assignment.fillers_own else assignment
 
     async def remove_left(self, task: TaskId) -> None:
         """Remove the container that has filled volumes for a task, if there is one. Raises
@@ -90,9 +100,7 @@ class NewVolumes:
         body = {"Image": image, "Cmd": ["none"], "Labels": labels, "HostConfig": host}
         user = assignment.spec.container.user  # it keeps its access to an empty volume
         container = replace(filler.spec.container, mounts=mounts, user=user)
-        task = replace(
-            assignment, spec=replace(filler.spec, container=container), fillers_own=False
-        )
+        task = replace(assignment, spec=replace(filler.spec, container=container))
         await self._creations.create(task, body, names, self._name(assignment.task))
         await self.remove_left(assignment.task)
 

@@ -17,11 +17,8 @@ log = Logger("docker")
 
 
 @asynccontextmanager
-async def keeping_access(
-    empty: Iterable[str], user: str, *, is_step: bool = False
-) -> AsyncIterator[None]:
-    """Surround the creation of a container for *user*, which may fill these *empty* folders. A step
-    that brings no files leaves them to the service that they were prepared for."""
+async def keeping_access(empty: Iterable[str], user: str) -> AsyncIterator[None]:
+    """Surround the creation of a container for *user*, which may fill these *empty* folders."""
     before: dict[Path, os.stat_result] = {}
     for folder in map(Path, empty):
         with suppress(NoAnswer, OSError):
@@ -29,7 +26,7 @@ async def keeping_access(
     yield
     for folder, former in before.items():
         try:
-            await look_at(folder, _restore, folder, former, _number(user), is_step)
+            await look_at(folder, _restore, folder, former, _number(user))
         except (NoAnswer, OSError) as error:
             log.warning("an empty volume may have lost its owner", folder=folder, why=str(error))
 
@@ -40,10 +37,8 @@ def _number(user: str) -> int | None:
     return (int(name) or None) if name.isascii() and name.isdigit() else None
 
 
-def _restore(folder: Path, former: os.stat_result, user: int | None, is_step: bool) -> None:  # noqa: FBT001
-    was_prepared = former.st_uid != 0 or former.st_mode & (stat.S_IWGRP | stat.S_IWOTH)
-    is_of_other = is_step and was_prepared and user is None and not any(folder.iterdir())
-    if is_of_other or _has_lost_access(former, folder.stat(), user):
+def _restore(folder: Path, former: os.stat_result, user: int | None) -> None:
+    if _has_lost_access(former, folder.stat(), user):
         os.chown(folder, former.st_uid, former.st_gid)
         folder.chmod(stat.S_IMODE(former.st_mode))
 
