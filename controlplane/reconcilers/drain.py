@@ -40,10 +40,9 @@ from controlplane.reconcilers.surplus_tasks import lasting_parts
 from controlplane.reconcilers.survey import Survey
 from controlplane.state import colocation
 from controlplane.state.commands import CreateTasks, StopTasks
+from controlplane.state.ended_lenders import ended_lenders
 from controlplane.state.last_tasks import (
     ended_by_itself,
-    gets_no_next_task,
-    last_placed,
     runs_once,
     without_outlived,
 )
@@ -274,8 +273,8 @@ def why_it_is_kept(survey: Survey, task: Task) -> str:
     whole = None if service is None else place_of(survey.state, service, task.replica)
     if whole is None or not survey.keeps(whole.service, whole.replica) or is_bound(survey, task):
         return ""
-    if why := _why_its_container_stays(survey, task):
-        return why
+    if (lender := _lender_there(survey, task)) is not None:
+        return f"it has the volumes of {lender.name}, which has ended there"
     for place in survey.parts(whole):
         if task in place.wanted and must_stop_first(survey, place):
             if _follows_later(survey, place):
@@ -284,20 +283,12 @@ def why_it_is_kept(survey: Survey, task: Task) -> str:
     return ""
 
 
-def _why_its_container_stays(survey: Survey, task: Task) -> str:
-    """Why a task cannot leave a container that has ended, and whose volumes it has; else empty. Its
-    next task would find none to join on another node."""
+def _lender_there(survey: Survey, task: Task) -> ReplicaKey | None:
+    """A replica whose volumes the task has and that has ended for good on its node, if any."""
     state = survey.state
-    has_volumes = task.beside and state.spec_of(task).container.volumes_from
-    for key in colocation.leaders_of(state, task) if has_volumes else ():
-        other, last = state.services.get(key.owner), last_placed(state, key)
-        if other and last and last.node == task.node and gets_no_next_task(state, other, key):
-            restart = f"orbctl restart {key.app}.{key.service} -e {key.environment}"
-            return (
-                f"it has the volumes of {key.name}, which has ended there: `{restart}` runs that "
-                "again on another node"
-            )
-    return ""
+    joined = colocation.leaders_of(state, task) if task.beside else ()
+    ended = ended_lenders(state, state.spec_of(task), joined)
+    return next((key for key, node in ended.items() if node == task.node), None)
 
 
 def _why_update_is_first(survey: Survey, place: Place) -> str:
@@ -359,7 +350,7 @@ def _to_move(survey: Survey, leaving: Sequence[Place], plan: DrainPlan) -> Itera
             continue
         if cannot_stop(survey, place) or _why_update_is_first(survey, place):
             continue
-        if _why_its_container_stays(survey, place.wanted[-1]):
+        if _lender_there(survey, place.wanted[-1]):
             continue
         if has_to_stop_first and why_it_fits_nowhere(survey, place, place.revision):
             continue

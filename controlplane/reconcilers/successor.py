@@ -32,6 +32,7 @@ from controlplane.scheduler.own_data import is_spared
 from controlplane.scheduler.process_nodes import lacks_engine, missing_on, remote_volumes
 from controlplane.state import bound_paths, colocation, database_copies
 from controlplane.state.cordons import keeps_data_users, takes
+from controlplane.state.ended_lenders import ended_lenders
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.homes import data_home, has_local_data, home_of
 from controlplane.state.tables import Node, Task
@@ -92,8 +93,9 @@ class Successor:
         service = self.place.service  # the home is for the data of its newest revision
         is_tied = self.revision == service.revision or self.spec.local_volumes or service.keeps
         own = former or (data_home(state, self.key) if is_tied else None)
-        leaders = (state.tasks_in(each) for each in colocation.leaders(state, self.key))
-        joined = {task.node: None for tasks in leaders for task in tasks if task.wanted}
+        leaders = colocation.leaders(state, self.key)
+        joined = {task.node for key in leaders for task in state.tasks_in(key) if task.wanted}
+        joined = joined or {*ended_lenders(state, self.spec, leaders).values()}
         node = next(iter(joined)) if len(joined) == 1 else None
         if node is not None and own in {None, node}:  # the data of others may be elsewhere
             return node
@@ -299,6 +301,9 @@ class Successor:
             moves = task.node != node.name and has_served(state, task.replica)
             if moves and not could_follow(self.survey, task, node, is_update=is_update):
                 return f"{node.name} does not suit {task.replica.name}, which joins it"
+            joined = colocation.leaders_of(state, task) if moves else ()
+            if {*ended_lenders(state, state.spec_of(task), joined).values()} - {node.name}:
+                return f"{task.replica.name}, which joins it, needs a container that has ended"
         return ""
 
     def others(self, node: Node) -> Iterator[Task]:

@@ -126,10 +126,40 @@ def test_a_drain_leaves_it_running_until_its_container_has_run_elsewhere(order) 
     cluster.run(60, step_ms=1_000)
     assert cluster.living() == [f"db/1@{old.node} r1 RUNNING"]
     assert why_it_is_kept(replace(a_look(cluster.state), now=cluster.now).survey, old) == (
-        "it has the volumes of data/1, which has ended there: "
-        "`orbctl restart shop.data -e default` runs that again on another node"
+        "it has the volumes of data/1, which has ended there"
     )
     cluster.do(RestartServices(app=old.replica.owner.owner, services=("data",)))
     cluster.run(60, step_ms=1_000)
     new = newest(cluster, "data/1").node
     assert (cluster.living(), new != old.node) == ([f"db/1@{new} r1 RUNNING"], True)
+
+
+@pytest.mark.parametrize("is_drained", [True, False])
+def test_an_update_does_not_stop_it_for_a_node_without_its_container(*, is_drained: bool) -> None:
+    cluster, step = Real(behaviour=completes), replace(data("x", "n1"), task=a_task_spec())
+    first = replace(db("db:1").update, order=UpdateOrder.STOP_FIRST)
+    cluster.apply_app(step, replace(db("db:1"), update=first))
+    cluster.run(40, step_ms=1_000)
+    node, new = newest(cluster, "db/1").node, replace(db("db:2"), update=first)
+    if is_drained:
+        cluster.set_availability(node, Availability.DRAINING)
+    else:
+        elsewhere = Placement(constraints=(f"node.hostname!={node}",))
+        new = replace(new, task=replace(new.task, placement=elsewhere))
+    cluster.apply_app(step, new)
+    cluster.run(60, step_ms=1_000)
+    assert cluster.living() == [f"db/1@{node} r1 RUNNING"]
+
+
+def test_a_drain_does_not_stop_the_service_whose_network_it_joins() -> None:
+    cluster, step = Real(behaviour=completes), replace(data("x", "n1"), task=a_task_spec())
+    server, vpn = db("db:1"), a_service_spec("vpn", replicas=1)
+    joins = replace(server.task.container.networking, mode="service:vpn")
+    container = replace(server.task.container, networking=joins)
+    vpn = replace(vpn, update=replace(vpn.update, order=UpdateOrder.STOP_FIRST))
+    cluster.apply_app(step, replace(server, task=replace(server.task, container=container)), vpn)
+    cluster.run(40, step_ms=1_000)
+    node = newest(cluster, "db/1").node
+    cluster.set_availability(node, Availability.DRAINING)
+    cluster.run(60, step_ms=1_000)
+    assert cluster.living() == [f"{name}/1@{node} r1 RUNNING" for name in ("db", "vpn")]
