@@ -95,7 +95,8 @@ class Successor:
         own = former or (data_home(state, self.key) if is_tied else None)
         leaders = colocation.leaders(state, self.key)
         joined = {task.node for key in leaders for task in state.tasks_in(key) if task.wanted}
-        joined = joined or {*ended_lenders(state, self.spec, leaders).values()}
+        if not joined and any(task.node for task in self.place.wanted):
+            joined = {*ended_lenders(state, self.spec, leaders).values()}
         node = next(iter(joined)) if len(joined) == 1 else None
         if node is not None and own in {None, node}:  # the data of others may be elsewhere
             return node
@@ -301,8 +302,11 @@ class Successor:
             moves = task.node != node.name and has_served(state, task.replica)
             if moves and not could_follow(self.survey, task, node, is_update=is_update):
                 return f"{node.name} does not suit {task.replica.name}, which joins it"
-            joined = colocation.leaders_of(state, task) if moves else ()
-            if {*ended_lenders(state, state.spec_of(task), joined).values()} - {node.name}:
+            service = state.services[task.replica.owner]
+            spec, joined = service.spec.task, colocation.leaders(state, task.replica)
+            if self.survey.is_held(service):
+                spec, joined = state.spec_of(task), colocation.leaders_of(state, task)
+            if moves and {*ended_lenders(state, spec, joined).values()} - {node.name}:
                 return f"{task.replica.name}, which joins it, needs a container that has ended"
         return ""
 

@@ -18,6 +18,8 @@ from tests.manifest.loading import loaded
 from tests.reconcilers.settling import failed
 from tests.reconcilers.test_joiners import Real, newest
 
+APART = Placement(max_replicas_per_node=1)
+
 
 def completes(task: Task) -> Report | None:
     done = Report(task=task.id, state=TaskState.STOPPED, exit_code=0, container_id=f"c{task.id}")
@@ -151,7 +153,7 @@ def test_an_update_does_not_stop_it_for_a_node_without_its_container(*, is_drain
     assert cluster.living() == [f"db/1@{node} r1 RUNNING"]
 
 
-def test_a_drain_does_not_stop_the_service_whose_network_it_joins() -> None:
+def test_the_service_whose_network_it_joins_moves_only_once_it_needs_the_container_no_more():
     cluster, step = Real(behaviour=completes), replace(data("x", "n1"), task=a_task_spec())
     server, vpn = db("db:1"), a_service_spec("vpn", replicas=1)
     joins = replace(server.task.container.networking, mode="service:vpn")
@@ -163,3 +165,24 @@ def test_a_drain_does_not_stop_the_service_whose_network_it_joins() -> None:
     cluster.set_availability(node, Availability.DRAINING)
     cluster.run(60, step_ms=1_000)
     assert cluster.living() == [f"{name}/1@{node} r1 RUNNING" for name in ("db", "vpn")]
+    container = replace(container, volumes_from=())
+    alone = replace(server, task=replace(server.task, container=container), depends_on=())
+    cluster.apply_app(alone, vpn)
+    cluster.run(90, step_ms=1_000)
+    new = newest(cluster, "vpn/1").node
+    moved = [f"db/1@{new} r2 RUNNING", f"vpn/1@{new} r1 RUNNING"]
+    assert (cluster.living(), new != node) == (moved, True)
+
+
+def test_a_replica_that_has_lost_its_container_holds_up_no_update() -> None:
+    cluster = Real(nodes=2, behaviour=completes)
+    step = replace(data("x", "n1"), task=a_task_spec(placement=APART), replicas=2)
+    first = replace(db("db:1").update, order=UpdateOrder.STOP_FIRST)
+    old, new = (replace(db(image), update=first, replicas=2) for image in ("db:1", "db:2"))
+    cluster.apply_app(step, old)
+    cluster.run(40, step_ms=1_000)
+    cluster.silent.append(newest(cluster, "db/2").node)
+    cluster.run(90, step_ms=1_000)
+    cluster.apply_app(step, new)
+    cluster.run(120, step_ms=1_000)
+    assert newest(cluster, "db/1").revision == 2
