@@ -30,18 +30,20 @@ def is_idle_work(state: State, service: Service) -> bool:
     has_completed = release_tasks.has_completed(state, service)
     if service.spec.is_job or (has_completed and all(map(has_succeeded, last))):
         return True
-    if any(map(_has_served, tasks)) or not all(map(ended_by_itself, last)):
+    if any(map(_ran_until_stopped, tasks)) or not all(map(ended_by_itself, last)):
         return False
     app = service.key.owner
     specs = [state.services[ServiceKey(*app, name)].spec for name in state.services_of_app[app]]
-    is_known = any(map(has_succeeded, tasks)) or not is_tied(specs, service.spec)
-    return is_known and looks_like_work(specs, service.spec)
+    is_known_to_end = any(map(has_succeeded, tasks))  # whatever ports its image exposes
+    if not is_known_to_end and (any(map(may_listen, tasks)) or is_tied(specs, service.spec)):
+        return False
+    return looks_like_work(specs, service.spec)
 
 
-def _has_served(task: Task) -> bool:
-    """Whether it may have listened, or ran for long until it was told to stop."""
+def _ran_until_stopped(task: Task) -> bool:
+    """Whether it ran for long, and until it was told to stop."""
     ran_ms = task.since - (task.served_since or task.since)
-    return may_listen(task) or (task.desired is not Desired.RUN and ran_ms >= WORKER_AFTER_MS)
+    return task.desired is not Desired.RUN and ran_ms >= WORKER_AFTER_MS
 
 
 def has_run_and_is_idle(state: State, service: Service) -> bool:

@@ -22,7 +22,7 @@ from orb.spec import (
     ServiceSpec,
     UpdateOrder,
 )
-from orb.work import Report
+from orb.work import BoundPort, Report
 from tests.api.looks import a_look
 from tests.factories import (
     a_grant,
@@ -350,3 +350,27 @@ def test_a_rollback_brings_back_a_crashed_server_without_restarts(mode: Mode, se
     toy.apply_app(with_image(WEB, "bad"))
     toy.run(120)
     assert (images(toy), len(toy.where("worker/1"))) == ({"web": "app:v1", "worker": "app:v1"}, 1)
+
+
+def test_work_that_has_completed_before_is_no_server_for_a_port_of_its_image() -> None:
+    def exposes(task: Task, end: Report) -> Report:
+        ports = (BoundPort(container=6379, host=32768, address="127.0.0.1"),)
+        runs = Report(task=task.id, state=TaskState.RUNNING, container_id="c", ports=ports)
+        return replace(end, ports=ports) if task.state is TaskState.RUNNING else runs
+
+    def behaviour(task: Task) -> Report | None:
+        if task.replica.service != "seed":
+            return None
+        revisions[task.id] = task.revision
+        done = Report(task=task.id, state=TaskState.STOPPED, exit_code=0, container_id="c")
+        return exposes(task, done if task.revision == 1 else failed(task))
+
+    revisions: dict[int, int] = {}
+    toy, seed = Toy(), replace(SEED, update=replace(SEED.update, failure_action=PAUSE))
+    toy.behaviour = behaviour
+    for services in ((seed, WEB), (with_image(seed, "seed:v2"), WEB), (with_image(WEB, "app:v2"),)):
+        toy.apply_app(*services)
+        toy.run(60)
+    toy.do(UndoRelease(app=SHOP, to=1))
+    toy.run(60)
+    assert ([*revisions.values()], images(toy)) == ([1, 2], {"web": "app:v1"})
