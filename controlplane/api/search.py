@@ -48,7 +48,8 @@ async def search(
             group.create_task(looking.ask(node, some), name=f"search on {node}")
     for line in looking.newest.in_order():
         await write(line)
-    where = f" in environment {request.environment}" if request.environment else ""
+    where = f" of {request.name}" if isinstance(key, tuple) else f" on {key}" if key else ""
+    where += f" in environment {only}" if (only := _environment(request, key)) else ""
     for text in looking.told() if tasks else [f"there are no tasks to search{where}"]:
         now = parts.clock.now()
         await write(LogLine(replica="", task="", node="", time=now, stream=ORB, text=text))
@@ -131,9 +132,14 @@ def _asked(
     tasks = state.tasks.values()
     if isinstance(key, tuple):
         return [one for one in tasks if one.replica[: len(key)] == key]
-    wanted = request.environment if key is None or request.only_environment else ""
+    wanted = _environment(request, key)
     there = (one for one in tasks if key in {None, one.node})
     return [one for one in there if wanted in {"", one.replica.environment}]
+
+
+def _environment(request: pb.SearchLogsRequest, key: object) -> str:
+    """The environment that limits the search of everything or of a node; empty if none does."""
+    return request.environment if key is None or request.only_environment else ""
 
 
 def _line(task: Task, line: agent_pb2.OutputLine, *, with_app: bool) -> LogLine:

@@ -117,12 +117,14 @@ def test_lines_of_a_node_name_their_app_and_environment(tmp_path: Path, environm
     assert found == {("default", "shop.web/1"), ("default", "shop.web/2")}
 
 
-@pytest.mark.parametrize("name", ["", "n1"])
-def test_a_search_of_an_environment_without_tasks_says_so(tmp_path: Path, name: str) -> None:
+@pytest.mark.parametrize(("name", "where"), [("", ""), ("n1", " on n1")])
+def test_a_search_of_an_environment_without_tasks_says_so(
+    tmp_path: Path, name: str, where: str
+) -> None:
     async def story(served: Serving) -> list[Any]:
         await running(served)
         chosen = {"environment": "prdo", "only_environment": True}
         return await lines_of(served, pattern="line", name=name, **chosen)
 
     said = [line.text for line in serve(tmp_path, story)]
-    assert said == ["there are no tasks to search in environment prdo"]
+    assert said == [f"there are no tasks to search{where} in environment prdo"]
