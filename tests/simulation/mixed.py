@@ -1,6 +1,6 @@
 """Simulations that combine and change any features, as real users do."""
 
-from collections.abc import Container, Iterator
+from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
 
@@ -33,6 +33,7 @@ from tests.simulation.wishes import (
     look_at,
     unfulfilled,
     untrue,
+    with_lost_work,
 )
 from tests.simulation.world import World
 
@@ -128,6 +129,7 @@ def watch_promises(world: World, users: DataUsers) -> None:
         inherited.after,
     ]
     world.watchers.append(secrets_are_current)
+    world.watchers.append(lambda state: world.lost_releases.update(with_lost_work(state)))
 
 
 def _live(world: World, faults: MachineFaults, seconds: int) -> None:
@@ -222,11 +224,11 @@ def _drain_and_return(world: World) -> None:
     world.run(RETRY_MS)
 
 
-def _left(world: World, failing: Container[tuple[AppKey, int]]) -> Iterator[str]:
+def _left(world: World, failing: set[tuple[AppKey, int]]) -> Iterator[str]:
     state = world.control.state
     excused = [app for app in state.apps if is_excused(state, app)]
     yield from unfinished(state, world.agents, excused)
     refused = world.people.refused if isinstance(world.people, Combining) else {}
     wishes = {name: wish for name, wish in world.people.wishes.items() if name not in refused}
-    yield from unfulfilled(state, wishes, failing)
+    yield from unfulfilled(state, wishes, failing | world.lost_releases)
     yield from untrue(world.control, world.agents)

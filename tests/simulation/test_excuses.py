@@ -9,7 +9,7 @@ from controlplane.state.commands import AssignTasks, CreateTasks, DeleteApp, Rep
 from controlplane.state.rules import FIRST_RELEASE
 from controlplane.state.tables import State, Task
 from controlplane.state.view import View
-from orb.ids import AppKey, NodeName, ServiceKey
+from orb.ids import AppKey, Millis, NodeName, ServiceKey
 from orb.lifecycle import Availability, TaskState
 from orb.spec import (
     Dependency,
@@ -21,7 +21,9 @@ from orb.spec import (
     ServiceSpec,
     VolumeSpec,
 )
+from orb.traffic import RolloutSpec
 from orb.work import Report
+from tests.factories import a_service_spec
 from tests.reconcilers.test_joiners import SIDE, WEB, Real, newest
 from tests.reconcilers.test_room_of_old_versions import resize, sized, with_nodes
 from tests.reconcilers.test_waiting_for_named_volume import EXTERNAL, FILES, PGDATA, apply, service
@@ -30,6 +32,7 @@ from tests.simulation.checks import possible_nodes, still_there
 from tests.simulation.features import with_container
 from tests.simulation.fitting import fits_nowhere
 from tests.simulation.placements import may_go, waits_for_data
+from tests.simulation.wishes import kept_from_data, with_lost_work
 
 
 def oldest(cluster: Real, replica: str) -> Task:
@@ -332,3 +335,36 @@ def test_a_third_service_of_an_exchange_fits_nowhere(
     assert waits_for_data(cluster.state, a) is expected
     cluster.run(10)
     assert (oldest(cluster, "a/1").revision == 1) is expected
+
+
+@pytest.mark.parametrize(
+    ("is_abandoned", "revision", "is_expected"),
+    [(True, 1, True), (False, 1, False), (True, 0, False)],
+)
+def test_only_its_own_lost_work_excuses_a_rollback(
+    revision: int, *, is_abandoned: bool, is_expected: bool
+) -> None:
+    cluster = Real(nodes=1, deaf=["n1"])
+    cluster.apply_app(a_service_spec(replicas=1))
+    cluster.run(1)
+    task = replace(newest(cluster, "web/1"), state=TaskState.FAILED, revision=revision)
+    cluster.state.tasks[task.id] = replace(task, abandoned=is_abandoned)
+    assert [*with_lost_work(cluster.state)] == [(AppKey("default", "shop"), 1)] * is_expected
+
+
+@pytest.mark.parametrize("is_excluded", [True, False])
+def test_only_a_constraint_against_its_data_excuses_a_waiting_task(*, is_excluded: bool) -> None:
+    cluster, old = Real(nodes=2), service("db", PGDATA)
+    apply(cluster, "shop", old)
+    cluster.run(40)
+    [node] = cluster.where("db/1")
+    apply(cluster, "shop", replace(old, replicas=0))
+    cluster.run(40)
+    cluster.silent.append(node)
+    cluster.run(60)
+    placement = Placement(constraints=(f"node.hostname!={node}",) * is_excluded)
+    steps = RolloutSpec(steps=(50, 100), deadline_ms=Millis(300_000))
+    apply(cluster, "shop", replace(old, task=replace(old.task, placement=placement), rollout=steps))
+    cluster.run(5)
+    assert cluster.where("db/1") == ["-"]
+    assert [*kept_from_data(cluster.state)] == [(AppKey("default", "shop"), 3)] * is_excluded

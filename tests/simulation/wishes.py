@@ -15,8 +15,7 @@ from controlplane.state.tables import Release, Service, State, Task
 from orb.cluster import StatusView
 from orb.ids import AppKey, NodeName, ServerName, ServiceKey
 from orb.lifecycle import Desired, NodeStatus, ReleaseStatus, TaskState
-from orb.one_time_work import looks_like_work
-from orb.spec import AppSpec, RestartCondition, ServiceSpec
+from orb.spec import AppSpec, ServiceSpec
 from tests.simulation.agents import Agent
 from tests.simulation.checks import may_finish
 from tests.simulation.control import Control
@@ -41,6 +40,16 @@ def kept_from_data(state: State) -> Iterator[tuple[AppKey, int]]:
         home = None if task.node else data_home(state, task.replica)
         if home and not Suitability(state.nodes).suits(state.spec_of(task).placement, home):
             yield release
+
+
+def with_lost_work(state: State) -> Iterator[tuple[AppKey, int]]:
+    """The rolling releases that must fail: one of their tasks was lost, and must not run twice."""
+    for task in (one for one in state.tasks.values() if one.abandoned):
+        app = state.apps.get(task.replica.owner.owner)
+        if app is not None and task.revision == app.release:
+            release = state.releases[app.key][app.release]
+            if release.status is ReleaseStatus.ROLLING:
+                yield app.key, app.release
 
 
 def _with_short_deadlines(state: State) -> Iterator[tuple[Service, Task, tuple[AppKey, int]]]:
@@ -80,21 +89,16 @@ def unfulfilled(
 
 def _ended(state: State, rollback: Release) -> bool:
     """Whether the release before a rollback failed because a program had ended, whose service an
-    earlier release kept running (see `ends_in_vain`), or by a fault in the only run of a task."""
+    earlier release kept running; see `ends_in_vain`."""
     releases = state.releases[rollback.app]
     failed = releases.get(rollback.number - 1) if rollback.automatic else None
     if failed is None or not failed.failed_replica:
         return False
     culprit = failed.failed_replica.partition("/")[0]
-    spec = next((each for each in failed.spec.services if each.name == culprit), None)
-    if spec is None:
-        return False
-    if looks_like_work(failed.spec.services, spec):
-        return True
-    served = (one for one in rollback.spec.services if kind_of(one) not in ENDING)
-    is_watched = spec.restart.condition is RestartCondition.ON_FAILURE
-    has_quit = is_watched and any(one.name == culprit for one in served)
-    return kind_of(spec) in ENDING and (spec.may_finish or has_quit)
+    return any(
+        each.name == culprit and each.may_finish and kind_of(each) in ENDING
+        for each in failed.spec.services
+    )
 
 
 def _has_volume_out_of_reach(state: State, app: AppSpec, spec: ServiceSpec) -> bool:

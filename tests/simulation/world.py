@@ -8,7 +8,7 @@ from controlplane.dispatcher.connection_draining import Handover
 from controlplane.reconcilers import decide
 from controlplane.state.commands import Single
 from controlplane.state.tables import State, Task
-from orb.ids import Millis, NodeName
+from orb.ids import AppKey, Millis, NodeName
 from orb.resources import Resources
 from orb.work import NodeFacts
 from tests.simulation.agents import Agent
@@ -47,6 +47,8 @@ class World:
         """Further checks of every state besides *safety*."""
         self.on_rename: list[Callable[[NodeName, NodeName], None]] = []
         """They tell the checks that remember nodes of the old and the new name of one."""
+        self.lost_releases: set[tuple[AppKey, int]] = set()
+        """The releases whose one-time task was lost with its node."""
         self.safety = Safety(self.agents, every=1 + nodes // 20)
         self.proxies: dict[NodeName, Proxy] = {}
         self.control = Control(
