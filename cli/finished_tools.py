@@ -32,10 +32,8 @@ def repeated_tools(now: AppSpec, spec: AppSpec, unselected: Iterable[ServiceView
 
 def _failed(services: Mapping[str, ServiceSpec], idle: Iterable[ServiceView]) -> set[str]:
     """The one-time tasks that have failed, or wait for one that has. `apply` tries them again."""
-    work = {
-        n for n, one in services.items() if one.is_job or looks_like_work(services.values(), one)
-    }
-    once = [view for view in idle if view.name in work]
+    specs = ((view, services[view.name]) for view in idle)
+    once = [view for view, one in specs if one.is_job or looks_like_work(services.values(), one)]
     failed = {one.name for one in once if one.failed and one.failed + one.completed >= one.desired}
     return {one.name for one in once if not failed.isdisjoint(needed_by([one.name], services))}
 

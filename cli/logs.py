@@ -138,9 +138,8 @@ async def _meant(client: "Client", environment: str, name: str, *, everywhere: b
     app; with *everywhere* it stays empty. Raises NotFound, InvalidInput."""
     if name:
         meant = await from_here(client, environment, name)
-        if others := [
-            one for one in await _beside_namesake(client, environment, name) if one != name
-        ]:
+        services = await _beside_namesake(client, environment, name)
+        if others := [one for one in services if one != name]:
             note(f"this shows only the service {name}; its app {name} also has {', '.join(others)}")
         return meant
     if everywhere:
