@@ -51,6 +51,8 @@ class Install(Membership, History):
         self._incoming: _Incoming | None = None
         self._receiving = False
         self._receive_after = 0.0
+        self.wanted_snapshot: SnapshotInfo | None = None
+        """The snapshot that a follower last needed while it was lost, and log files too."""
 
     # -- making
 
@@ -235,13 +237,19 @@ class Install(Membership, History):
         """Replace a snapshot that another program has deleted or emptied. The usual repair waits
         for a change, which may not commit without the follower that needs this file.
 
-        If log files are lost too, the folder may have a backup now, which this would delete.
+        If log files are lost too, the folder may have a backup now, which this would delete. The
+        purge sets that aside first.
         """
 
         def done(lacks_log: bool | Exception) -> None:  # noqa: FBT001 - a result, not a switch
             is_due = lost is self.snapshot and self.around.clock() >= self._make_after
-            if lacks_log is False and is_due and not self._making:
-                self.report_lost_file()
+            if isinstance(lacks_log, Exception) or not is_due or self._making:
+                return
+            self.report_lost_file()
+            if lacks_log:
+                self.wanted_snapshot, self.lost_snapshot = lost, lost.index
+                self.file_lost_at = max(self.file_lost_at, self.commit_index)
+            else:
                 self.make_snapshot(again=True)
 
         self.around.bulk.submit(self.storage.has_lost_log_file, done)

@@ -3,6 +3,8 @@
 import pytest
 from msgspec import msgpack
 
+from orb.errors import StorageDamaged
+from tests.raft.file_faults import loaded
 from tests.raft.test_founding import write
 from tests.raft.test_stop_without_files import data_files, kept_files, put_in_place
 from tests.raft.test_trouble import leader_of, others
@@ -104,3 +106,50 @@ def test_the_transfer_begins_again_if_the_new_file_is_shorter_than_the_part_that
 
     assert (snapshot_file(leader), leader.disk.size(name) < half) == (name, True)
     assert away.machine.rows == leader.machine.rows
+
+
+@pytest.mark.parametrize("waiting", [0, 3], ids=["idle", "with waiting writes"])
+@pytest.mark.parametrize("has_backup", [False, True], ids=["emptied", "a backup in its place"])
+def test_a_leader_without_any_file_serves_the_follower_that_it_needs(has_backup, waiting) -> None:
+    world = World(1, 3)
+    world.run(5.0)
+    leader = leader_of(world)
+    away, other = others(world, leader)
+    away.crash()
+    write(world, 100)
+    backup = data_files(leader.disk) if has_backup else {}
+    write(world, 100)
+    world.run(40.0)
+    other.crash()
+    for _ in range(waiting):
+        world.propose(leader)
+    world.run(0.2)
+    put_in_place(leader.disk, backup)
+
+    away.start()
+    world.run(40.0)
+    write(world, 2)
+    world.run(70.0)
+
+    assert len(leader.machine.rows) == 202 + waiting
+    assert away.machine.rows == leader.machine.rows
+    assert kept_files(leader.disk) == backup
+    leader.crash()
+    leader.start()
+    world.run(15.0)
+    assert leader.machine.rows == away.machine.rows
+
+
+def test_that_snapshot_does_not_hide_the_loss_of_entries_that_came_after_it() -> None:
+    world = World(1, 3)
+    leader, away = with_follower_behind(world)
+    world.propose(leader)
+    world.run(0.2)
+    put_in_place(leader.disk, {})
+    away.disk.full = True
+    away.start()
+    world.run(40.0)
+    assert leader.disk.size(snapshot_file(leader))
+
+    with pytest.raises(StorageDamaged):
+        loaded(leader.disk)
