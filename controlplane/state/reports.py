@@ -34,6 +34,8 @@ UNREADY_RULES: Final = 3
 """Since these rules, a task records when it stopped being ready, and how long it had been."""
 STOP_MESSAGE_RULES: Final = 3
 """Since these rules, the event of a stop says what went wrong: a kill, or a failed `pre_stop`."""
+STAYS_QUIET_RULES: Final = 3
+"""Since these rules, a task that ends by itself still shows that it did not use its ports."""
 
 
 def report(state: State, stamp: Stamp, command: ReportTasks) -> Answer:
@@ -78,6 +80,8 @@ def _store(state: State, stamp: Stamp, before: Task, after: Task, seen: Report) 
         after = changed(after, desired=Desired.STOP)  # so that no restart policy applies to it
     if before.ready_since is not None and not after.ready and state.rules >= UNREADY_RULES:
         after = _no_longer_ready(after, before.ready_since, stamp.now)
+    if before.ports_unused and before.wanted and after.ended and state.rules >= STAYS_QUIET_RULES:
+        after = changed(after, ports_unused=True)
     indexes.put_task(state, after)
     is_to_blame = not seen.unseen
     replicas.note(state, stamp, before, after, is_to_blame=is_to_blame, is_attempt=not has_looked)

@@ -374,3 +374,24 @@ def test_work_that_has_completed_before_is_no_server_for_a_port_of_its_image() -
     toy.do(UndoRelease(app=SHOP, to=1))
     toy.run(60)
     assert ([*revisions.values()], images(toy)) == ([1, 2], {"web": "app:v1"})
+
+
+@pytest.mark.parametrize(("is_quiet", "runs"), [(True, 1), (False, 2)], ids=["tool", "server"])
+def test_what_failed_at_its_first_run_is_a_server_only_if_it_may_have_listened(is_quiet, runs):
+    def behaviour(task: Task) -> Report | None:
+        if task.replica.service != "seed":
+            return None
+        started.add(task.id)
+        ports = (BoundPort(container=6379, host=32768, address="127.0.0.1"),)
+        seen = Report(task=task.id, state=TaskState.RUNNING, ports=ports, ports_unused=is_quiet)
+        return failed(task) if task.state is TaskState.RUNNING else seen
+
+    started: set[int] = set()
+    toy, seed = Toy(), replace(SEED, update=replace(SEED.update, failure_action=PAUSE))
+    toy.behaviour = behaviour
+    for services in ((seed, WEB), (with_image(WEB, "app:v2"),)):
+        toy.apply_app(*services)
+        toy.run(60)
+    toy.do(UndoRelease(app=SHOP, to=1))
+    toy.run(60)
+    assert len(started) == runs
