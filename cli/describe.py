@@ -29,7 +29,8 @@ from cli.formatting import (
     plain,
     share,
 )
-from cli.naming import from_here, is_number
+from cli.kinds import split_kind
+from cli.naming import from_here
 from cli.output import JSON_VERSION, as_json, document_option, print_document
 from cli.queries import Description
 from cli.scope import Scope, with_scope
@@ -102,10 +103,8 @@ def _parse_arguments(words: Sequence[str]) -> tuple[str, str]:
     from cli.get import WORDS
 
     if len(words) == 1:
-        kind, slash, name = words[0].partition("/")
-        if slash and kind in {"node", "service", "app"} and not is_number(name):
-            return kind, name
-        return "release" if "@" in words[0] else "", words[0]
+        kind, name = split_kind(words[0], ("node", "service", "app"))
+        return kind or ("release" if "@" in name else ""), name
     if len(words) > 2:
         raise InvalidInput("describe takes one name", remedy="write `describe [KIND] NAME`")
     kind, name = words

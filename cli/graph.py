@@ -14,6 +14,7 @@ import click
 
 from cli.completion import complete_name
 from cli.formatting import local_time, memory, now, parse_moment
+from cli.kinds import split_kind
 from cli.naming import from_here
 from cli.output import as_json, print_document, print_sheet, sheet_option, single
 from cli.scope import Scope, with_scope
@@ -87,22 +88,24 @@ def graph(
 ) -> None:
     """Draw a metric of a service or node over time.
 
-    `graph web cpu --since 6h`, `graph n2 memory`. Removed nodes and services keep their history for
-    two weeks.
+    `graph web cpu --since 6h`, `graph n2 memory`. If a node and a service have the same name, write
+    `node/db` or `service/db`. Removed nodes and services keep their history for two weeks.
     """
     at = now()
     begin, end = parse_moment(since, at), at if until is None else parse_moment(until, at)
     if begin >= end:
         raise InvalidInput("--since is not before --until", remedy="write --since 6h --until 5h")
+    kind, given = split_kind(what, (NODE, SERVICE))
 
     async def work(client: "Client") -> History:
         from orb.v1 import control_pb2 as pb
         from orb.wire import to_record
 
-        name = what if stale else await from_here(client, environment, what)
+        name = given if stale or kind == NODE else await from_here(client, environment, given)
         request = pb.HistoryRequest(
             environment=environment,
             name=name,
+            kind=kind,
             metric=metric,
             since=begin,
             until=end,

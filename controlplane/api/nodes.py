@@ -222,8 +222,9 @@ def obstacles(look: Look, node: Node) -> Iterator[str]:
     yield from _held_by_engine(look, node, tied)
     if movable and not any(other.schedulable for other in look.state.nodes.values()):
         yield f"no node takes {_names(movable)}"
-    elif waits:
-        yield f"no other node takes {_replicas(list(waits))}: {next(iter(waits.values()))}"
+    else:
+        for names, why in _by_reason(waits):
+            yield f"no other node takes {names}: {why}"
     yield from _held_by_tasks(look, [task for task in movable if task.replica not in waits])
 
 
@@ -237,9 +238,8 @@ def _volumes(look: Look, node: Node, bound: Sequence[ReplicaKey]) -> str:
 def _held_by_tasks(look: Look, tasks: Sequence[Task]) -> Iterator[str]:
     """The *tasks* that stay because their successors or other replicas do not work."""
     reasons = ((task.replica, why_successor_fails(look.survey, task)) for task in tasks)
-    if failing := {key: why for key, why in reasons if why}:
-        why = next(iter(failing.values()))
-        yield f"the new task of {_replicas([*failing])} does not work, so the old one stays: {why}"
+    for names, why in _by_reason({key: why for key, why in reasons if why}):
+        yield f"the new task of {names} does not work, so the old one stays: {why}"
     for key in dict.fromkeys(task.replica.owner for task in tasks):
         held, surplus = look.held_up_in(key), kept_as_surplus(look.survey, key)
         if stay := [task for task in tasks if task.replica in held]:
@@ -364,6 +364,12 @@ def _why_it_waits(look: Look, key: ReplicaKey) -> str:
     """Why the next task of the replica has no node; empty if it has one or does not exist yet."""
     others = look.state.tasks_in(key)
     return next((why for other in others if (why := look.pending.get(other.id, ""))), "")
+
+
+def _by_reason(reasons: Mapping[ReplicaKey, str]) -> Iterator[tuple[str, str]]:
+    """The replicas that share a reason, and that reason; only the first few of these."""
+    for why in [*dict.fromkeys(reasons.values())][:NAMES_MAX]:
+        yield _replicas([key for key in reasons if reasons[key] == why]), why
 
 
 def _names(tasks: Sequence[Task]) -> str:

@@ -177,3 +177,20 @@ def test_the_last_image_of_a_service_scaled_to_zero_is_named_but_is_no_obstacle(
     (view,) = nodes(replace(a_look(state), image_holders={BUILT: holders}), Filter(name="n1"))
 
     assert (view.last_images, view.obstacles) == (named, ())
+
+
+def test_replicas_that_stay_for_different_reasons_each_get_theirs() -> None:
+    large = sized("web", 40, update=STOP_FIRST)
+    bound = sized("tool", 1, on="n1", update=STOP_FIRST)
+    cluster = running(sized("db", 40, on="n2"), nodes=2)
+    cluster.apply_app(sized("db", 40, on="n2"), large, bound)
+    cluster.run(40, STEP_MS)
+
+    cluster.set_availability("n1", Availability.DRAINING)
+    cluster.run(10, STEP_MS)
+
+    stays = "n1 cannot be drained: no other node takes"
+    assert status(a_look(cluster.state), Filter()).problems == (
+        f"{stays} tool/1: n2 does not satisfy its constraints or platform",
+        f"{stays} web/1: n2 has too little room left",
+    )

@@ -187,3 +187,12 @@ def test_names_and_metrics_are_completed(orbctl: Orbctl, cluster: FakeCluster) -
 def test_a_gap_over_midnight_has_its_dates() -> None:
     (gap,) = gaps(a_history([*[None] * 23, 1.0], HOUR), dt.UTC)
     assert gap == "from May 01 12:00 to May 02 11:00"
+
+
+@pytest.mark.parametrize("kind", ["node", "service"])
+def test_a_kind_selects_one_meaning_of_a_name(orbctl: Orbctl, cluster: FakeCluster, kind) -> None:
+    cluster.history = answer(a_history([1.0]))
+
+    orbctl("graph", f"{kind}/db", "cpu")
+
+    assert [(one.kind, one.name) for one in cluster.asked("History")] == [(kind, "db")]
