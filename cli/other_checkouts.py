@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
 from cli.screen import note
-from cli.unsent_folders import refuse_emptied_folders
+from cli.unsent_folders import refuse_emptied_folders, warn_of_new_copies
 from orb.combined_specs import by_name
 from orb.contents import digest_of
 from orb.spec import AppSpec, ContainerSpec
@@ -24,6 +24,7 @@ def check_checkout(now: AppSpec, spec: AppSpec, loaded: "Loaded") -> None:
     """Compare the services that run *now* with those of *spec*, and warn. Raises InvalidInput if
     one would lose its files."""
     refuse_emptied_folders(now, spec, loaded.given.not_sent)
+    warn_of_new_copies(now, spec)
     running, found = by_name(now.services), dict[str, None]()
     for service in (one for one in spec.services if one.name in running):
         old, new = running[service.name].task.container, service.task.container

@@ -31,6 +31,23 @@ def refuse_emptied_folders(now: AppSpec, spec: AppSpec, not_sent: Container[str]
                 _check(service.name, mount, had)
 
 
+def warn_of_new_copies(now: AppSpec, spec: AppSpec) -> None:
+    """Warn where sent files replace a path of the node, as when a folder is no longer empty:
+    another app or a program of the node may write there."""
+    running = by_name(now.services)
+    for service in (one for one in spec.services if one.name in running):
+        new = service.task.container
+        mounted = {one.target for one in new.mounts}
+        for old in running[service.name].task.container.mounts:
+            is_gone = old.kind is MountKind.BIND and old.target not in mounted
+            is_file = any(one.target == old.target for one in new.files)
+            if is_gone and (is_file or new.tmpfs.get(old.target) == FOLDER_OPTIONS):
+                note(
+                    f"warning: {service.name} gets a copy at {old.target}, no longer {old.source} "
+                    "of its node. If it must see what others write there, bind that absolute path"
+                )
+
+
 def _check(service: str, mount: Mount, had: ContainerSpec) -> None:
     is_file = any(one.target == mount.target for one in had.files)
     if not (is_file or _has_sent_folder(had, mount.target)):

@@ -1,17 +1,17 @@
 """Reads the `hostname` of a service, and warns of calls to it."""
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from typing import Final
 
 from orb.data_folders import database_mounts, runs_alone
 from orb.manifest.context import Context
 from orb.manifest.diagnostics import excerpt
 from orb.manifest.nodes import Entry
+from orb.mentions import mentioned
 from orb.placeholders import has_common_host_name
 from orb.spec import AppSpec, ServiceSpec
 
-_WORD: Final = re.compile(r"[\w.-]+")
 _RESOLVES_ONCE: Final = re.compile("nginx|openresty|haproxy")
 """Programs that by default look up a name only when they start."""
 _OR_ALIAS: Final = "Or replace `hostname` with a network alias"
@@ -36,7 +36,7 @@ def warn_of_called_host_names(app: AppSpec, context: Context) -> None:
     named = [one for one in app.services if _could_lose_calls(one) and one.name not in warned]
     callers: dict[str, set[str]] = {}
     for caller in app.services if named else ():
-        for word in _mentioned(caller):
+        for word in mentioned(caller):
             callers.setdefault(word.lower(), set()).add(caller.name)
     for service in named:
         name, full = service.task.container.hostname, _other_name(service, app)
@@ -59,7 +59,7 @@ def _warn_of_kept_addresses(app: AppSpec, context: Context) -> set[str]:
         word.lower(): one.name
         for one in app.services
         if _RESOLVES_ONCE.search(f"{one.name} {one.task.container.image}")
-        for word in _mentioned(one)
+        for word in mentioned(one)
         if word not in {one.name, one.task.container.hostname}
     }
     warned = set()
@@ -98,11 +98,3 @@ def _is_named(service: ServiceSpec) -> bool:
 def _could_lose_calls(service: ServiceSpec) -> bool:
     """Whether it has such a name, and its old task serves while a new one starts."""
     return _is_named(service) and not (service.is_stateful or runs_alone(service))
-
-
-def _mentioned(service: ServiceSpec) -> Iterator[str]:
-    container = service.task.container
-    yield from (one.service for one in service.depends_on)
-    arguments = (*(container.entrypoint or ()), *(container.command or ()))
-    for text in (*container.environment.values(), *arguments):
-        yield from _WORD.findall(text)

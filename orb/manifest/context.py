@@ -64,6 +64,8 @@ class Context:
     """For each unselected service, its linked services with their additional names."""
     named: dict[Place, set[str]] = field(default_factory=dict)
     """The variables that each text has asked for."""
+    own_file: Path | None = None
+    """The file with the variables of the selected environment, such as `.env.prod`."""
 
     @property
     def values(self) -> Values:

@@ -53,6 +53,22 @@ def warn_of_fixed_addresses(app: AppSpec, context: Context) -> None:
                     "the same constraint, such as `node.name == n1`.",
                 )
     _warn_of_assigned_addresses(app, context)
+    _note_hidden_addresses(app, context)
+
+
+def _note_hidden_addresses(app: AppSpec, context: Context) -> None:
+    """A fixed address is often there for an allow list, as in `pg_hba.conf`."""
+    for name, spec in context.networks.items():
+        on_it = [one for one in app.services if _is_on(one, name)]
+        fixed = next((one for one in on_it if _has_address(one, name)), None)
+        if fixed and len(on_it) > 1 and spec.ipam.pools and spec.driver in {"", "bridge"}:
+            other = next(one for one in on_it if one is not fixed)
+            context.problems.note(
+                context.place(("networks", name)),
+                f"calls to the name of a service on {name} come from the gateway, not from the "
+                "`ipv4_address` of the caller",
+                f"For an allow list, call a fixed address or a replica, such as 1.{other.name}.",
+            )
 
 
 def _warn_of_assigned_addresses(app: AppSpec, context: Context) -> None:

@@ -157,7 +157,7 @@ def load(
     origin = Origin(folder, variables, (manifests[0].absolute(),))
     app_names.warn_of_folder(named_after, manifests[0], environment, problems)
     root = _assembled(assembly, documents, origin, name, named_after)
-    context = _context(assembly, folder, variables, here=here)
+    context = _context(assembly, folder, variables, target_environment, here=here)
     wanted = profiles or _listed_profiles(variables)
     app = _checked(read_app(name, root, wanted, context), context) if documents else None
     suggested = {} if app is None else note_proxied(app, context)
@@ -211,13 +211,16 @@ def listed_manifests(environment: Mapping[str, str]) -> tuple[Path, ...]:
 
 
 def _context(
-    assembly: Assembly, folder: Path, variables: Mapping[str, str], *, here: bool
+    assembly: Assembly, folder: Path, variables: Mapping[str, str], target: str, *, here: bool
 ) -> Context:
     problems, files = assembly.problems, assembly.files
     given, scopes, named = Given(problems, files), assembly.scopes, assembly.named
-    return Context(
+    context = Context(
         problems, files, folder.absolute(), variables, given, scopes, here=here, named=named
     )
+    if target != DEFAULT_ENVIRONMENT:
+        context.own_file = context.path(f".env.{target}")
+    return context
 
 
 def _documents(assembly: Assembly, manifests: Sequence[Path]) -> list[MapNode]:

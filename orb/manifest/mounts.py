@@ -3,6 +3,7 @@
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from pathlib import Path
 from typing import Final
 
 from orb.contents import FOLDER_OPTIONS, Grant
@@ -133,15 +134,24 @@ def read_service_volumes(entries: Mapping[str, Entry], context: Context, service
 
 
 def written_paths(services: Iterable[Node], context: Context) -> Iterator[str]:
-    """The paths that the services bind and may write to. Errors are reported when each service is
-    read."""
+    """The paths that the services may write to, by a bind or a volume with that `device`. Errors
+    are reported when each service is read."""
     silent = replace(context, problems=Problems())
     for service in services:
         entry = service.entries.get("volumes") if isinstance(service, MapNode) else None
         for item in entry.node.items if entry and isinstance(entry.node, ListNode) else ():
             mount = _one(item, silent)
-            if mount is not None and mount.kind is MountKind.BIND and not mount.read_only:
-                yield mount.source
+            if mount is not None and not mount.read_only:
+                yield from _folders(mount, context)
+
+
+def _folders(mount: Mount, context: Context) -> Iterator[str]:
+    volume = context.volumes.get(mount.source) if mount.kind is MountKind.VOLUME else None
+    options = {} if volume is None else volume.driver_opts
+    if mount.kind is MountKind.BIND:
+        yield mount.source
+    elif "bind" in options.get("o", "") and "device" in options:
+        yield str(Path(options["device"], mount.subpath))
 
 
 def _is_covered(file: str, folder: str, targets: Sequence[str]) -> bool:

@@ -141,7 +141,11 @@ SERVICE: Final[Table] = table(
     honoured("userns_mode", "`host`, which needs permission"),
     honoured("uts", "`host`, which needs permission"),
     honoured("volumes", "named volumes, and paths of the node, which need permission"),
-    honoured("volumes_from", "the mounts of another service; both run on the same node"),
+    honoured(
+        "volumes_from",
+        "the mounts of another service; both run on the same node. Unlike under Compose, that "
+        "includes its secrets and configs from `environment` or `content`",
+    ),
     honoured("working_dir", "the working directory"),
     partly("x-orb", "settings of Orb"),
 )

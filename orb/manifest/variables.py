@@ -7,6 +7,7 @@ from typing import Final
 from orb.manifest.context import Context
 from orb.manifest.diagnostics import Problems, excerpt
 from orb.manifest.dotenv import parse_dotenv, parse_raw
+from orb.manifest.files import is_file
 from orb.manifest.nodes import (
     Entry,
     ListNode,
@@ -37,8 +38,36 @@ def read_environment(service: Entries, context: Context) -> dict[str, str]:
         known = {**own, **context.variables}
         files = each_file_once(service["env_file"].node, context.problems)
         found.update(_files(files, "`env_file`", context, known))
+        used = {name: found[name] for name in found.keys() - {*own, *lacking}}
+        _warn_of_usual_values(files, used, context)
     kept = {name: value for name, value in found.items() if name not in lacking}
     return dict(sorted({**kept, **own}.items()))
+
+
+def _warn_of_usual_values(files: Node, used: Mapping[str, str], context: Context) -> None:
+    """Warn if a service gets values of `.env` that the selected environment has replaced for the
+    manifest, such as the address of its database."""
+    own = context.own_file
+    if own is None or not is_file(own):
+        return
+    items = files.items if isinstance(files, ListNode) else (files,)
+    paths = {context.path(text) for text in map(word_of, items) if text}
+    if own in paths or own.with_name(".env") not in paths:
+        return
+    silent = Problems()
+    usual, replaced = (
+        parse_dotenv(context.files.read(path) or "", str(path), context.variables, silent)
+        if is_file(path)
+        else {}
+        for path in (own.with_name(".env"), own)
+    )
+    shared = sorted(replaced.keys() & used.keys())
+    if stale := [name for name in shared if usual.get(name) == used[name] != replaced[name]]:
+        context.problems.warn(
+            files.place,
+            f"`env_file` gives {excerpt(', '.join(stale))} the values of .env, not of {own.name}",
+            f"Add {own.name} to `env_file` in the override file of this environment.",
+        )
 
 
 def each_file_once(files: Node, problems: Problems) -> Node:

@@ -135,3 +135,18 @@ def test_a_missing_folder_that_the_first_release_has_sent_is_refused(html, name)
     after = site(html.parent)
     with pytest.raises(InvalidInput, match="web would lose what was sent to /srv: "):
         with_other_services(seen, after.app, after, keep=False)
+
+
+@pytest.mark.parametrize("bind", [SENT, "./html/index:/srv:ro"])
+def test_a_path_of_the_node_that_becomes_a_copy_gets_one_warning(html, bind, capsys):
+    (html / "index").unlink()
+    before = site(html.parent, bind)
+    (html / "index").write_text("written by another app")
+    after = site(html.parent, bind)
+
+    path = html.parent / bind.partition(":")[0]
+    assert said_about(Seen(1, before.app), after, capsys) == (
+        f"warning: web gets a copy at /srv, no longer {path} of its node. If it must see what "
+        "others write there, bind that absolute path\n"
+    )
+    assert not said_about(Seen(2, after.app), after, capsys)

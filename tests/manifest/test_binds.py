@@ -296,3 +296,16 @@ def test_too_many_files_are_explained(tmp_path: Path) -> None:
             (tmp_path / folder / str(number)).touch()
     with pytest.raises(ManifestError, match="200 files of configs, secrets and read-only binds"):
         bound(tmp_path, "./a:/a:ro', './b:/b:ro', './c:/c:ro")
+
+
+@pytest.mark.parametrize(("right", "is_live"), [("rw", True), ("ro", False)])
+def test_a_folder_that_is_written_through_a_volume_stays_live(tmp_path, right, is_live) -> None:
+    (tmp_path / "own").mkdir()
+    (tmp_path / "own/state").write_text("old")
+    text = f"""services:
+  backup: {{image: b, volumes: ['./own:/src:ro']}}
+  vault: {{image: v, volumes: ['data:/data:{right}']}}
+volumes: {{data: {{driver_opts: {{type: none, o: bind, device: ./own/}}}}}}
+"""
+    backup = loaded(tmp_path, text).app.services[0].task.container
+    assert [one.source for one in backup.mounts] == [str(tmp_path / "own")] * is_live

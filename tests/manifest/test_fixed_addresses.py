@@ -138,3 +138,12 @@ def test_ports_of_a_service_that_is_only_on_a_lan_get_a_warning(
         "  Add the network `default`, or let clients use its address on the LAN."
     )
     assert warnings_of(tmp_path, manifest("", web, LAN)) == [warning] * is_warned
+
+
+@pytest.mark.parametrize(("web", "is_told"), [(JOINS, True), ("", False)])
+def test_calls_by_name_are_said_to_come_from_the_gateway(tmp_path: Path, web, is_told) -> None:
+    (path := tmp_path / "compose.yaml").write_text(manifest("", web))
+    told = [one.remedy for one in load([path], environment={}).notes if one.place.line == 4]
+    assert (
+        told == ["For an allow list, call a fixed address or a replica, such as 1.web."] * is_told
+    )
