@@ -52,7 +52,8 @@ def scale(
 ) -> None:
     """Change the number of replicas: `scale web=5 api=2`.
 
-    Waits until every replica is ready. With `db=0` it waits until db has stopped.
+    Waits until every replica is ready. With `db=0` it waits until db has stopped. It cannot stop
+    containers on a node that is down: it then warns, and still exits with 0.
     """
     wanted = [split_scale(word) for word in counts]
     environment = scope.environment

@@ -21,7 +21,9 @@ from orb.errors import NotFound
 from orb.spec import Port, Protocol
 from orb.work import IPS_MAX
 
-OF_CONTAINERS: Final = re.compile("(orb-[0-9a-f]{10}|br-[0-9a-f]{12}|veth[0-9A-Za-z]{6,})$")
+OF_CONTAINERS: Final = re.compile(
+    "(orb-[0-9a-f]{10}|br-[0-9a-f]{12}|veth(?!ernet)[0-9A-Za-z]{6,})$"
+)
 """Network interfaces of containers. They come and go with apps, so no port is published there. The
 machine's own interfaces may have names like `br-lan` or `veth0`."""
 CARDS_MAX: Final = 512

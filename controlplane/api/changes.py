@@ -10,9 +10,7 @@ from controlplane.api.awaited_rules import await_rules
 from controlplane.api.checks import (
     ORIGINS_RULES,
     check_declared,
-    notes_on_data_elsewhere,
     notes_on_same_project,
-    notes_on_shared_folders,
 )
 from controlplane.api.former_images import check_former_images
 from controlplane.api.former_secrets import still_restored, warnings_of_waiting_versions
@@ -24,7 +22,6 @@ from controlplane.api.misplaced_replicas import warnings_of_labels
 from controlplane.api.node_requests import labels_command, remove_command, rename_command
 from controlplane.api.one_time_work import (
     check_no_work_stops,
-    notes_on_repeated_work,
     warnings_of_completed_work,
     warnings_of_stopped_work,
 )
@@ -50,6 +47,7 @@ from controlplane.api.requests import (
 from controlplane.api.retries import Numbered, Warnings, check_numbered, first_answer, is_stored
 from controlplane.api.setup_steps import warnings_of_early_steps
 from controlplane.api.sidecar_folders import may_leave_folders, notes_on_sidecar_folders
+from controlplane.api.spec_notes import notes_on_spec
 from controlplane.api.unchecked_ports import notes_on_unchecked_ports
 from controlplane.dispatcher.images import Images
 from controlplane.proposer import done
@@ -153,9 +151,7 @@ class Changes:
         command = with_kept_settings(state, command, request)
         await check_declared(state, command, request)
         notes = notes_on_same_project(state, app, request)
-        notes += notes_on_data_elsewhere(state, app, command.spec)
-        notes += notes_on_shared_folders(state, app, command.spec)
-        notes += notes_on_repeated_work(state, app, command.spec)
+        notes += notes_on_spec(state, app, command.spec)
         notes += notes_on_replaced_data(state, app, command.spec)
         notes += notes_on_unchecked_ports(state, app, command.spec)
         may_warn = meets_outside_data(state, app, command.spec)

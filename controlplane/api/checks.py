@@ -1,7 +1,7 @@
 """Checks of an app that both `plan` and `apply` make, so `plan` refuses what `apply` would refuse.
 
 * An app may be replaced only from the project that created it: two folders can share a name.
-* One manifest in two environments must not share the data of named volumes or databases.
+* One manifest in two environments must not share data, names or hosts (`overlaps`).
 * A secret that serves as a certificate must contain a valid certificate.
 * A service must not stop for a successor that cannot start (`successors`).
 """
@@ -16,6 +16,7 @@ from controlplane.api.fixed_homes import check_fixed_homes
 from controlplane.api.kept_writers import check_kept_writers
 from controlplane.api.look import Look
 from controlplane.api.other_names import check_other_sites
+from controlplane.api.overlaps.judge import check_overlaps
 from controlplane.api.requests import app_named
 from controlplane.api.successors import check_successors
 from controlplane.certificates.web import off_the_loop
@@ -72,6 +73,7 @@ async def check_declared(state: State, command: ApplyApp, request: pb.ApplyReque
     if asked := tuple(needs(command.spec)):
         check_trust(state, command.environment, command.spec, asked)
     check_volumes(state, app, command.spec)
+    check_overlaps(state, app, command.spec)
     check_fixed_homes(state, app, command.spec)
     check_kept_writers(state, app, command.spec, request)
     check_successors(state, app, command.spec)
@@ -91,6 +93,7 @@ async def check_undo(state: State, command: UndoRelease) -> None:
     if command.services:
         _check_beside_others(state, found)
     check_volumes(state, command.app, found.spec)
+    check_overlaps(state, command.app, found.spec, only_volumes=True)
     check_successors(state, command.app, found.spec)
     spec = restored.undone_spec(state, command, found)
     for name, content in _new_certificates(state, command.app, spec).items():
@@ -158,6 +161,7 @@ def check_scale(state: State, command: ScaleService) -> None:
         )
         spec = replace(release.spec, services=tuple(scaled))
         check_volumes(state, command.service.owner, spec)
+        check_overlaps(state, command.service.owner, spec, only_volumes=True)
 
 
 def as_understood(look: Look, command: C) -> C:

@@ -204,6 +204,10 @@ def running(look: Look, asked: Asked) -> Task:
     first = next((task for task in mains if task is not None), None)
     if first is None:
         raise Conflict(f"{asked.name} has no task", remedy="`orbctl get services` shows why")
+    owner = look.state.services.get(first.replica.owner)
+    if owner is not None and not (owner.spec.replicas or owner.spec.is_global):
+        name = f"{owner.key.app}.{owner.key.service}"
+        raise Conflict(f"{name} has no replica now", remedy=f"`orbctl scale {name}=1` starts one")
     why = message_of(look, first)
     raise Conflict(
         f"{first.replica.name} is not running: it is {state_word(first)}"

@@ -13,21 +13,19 @@ from controlplane.api.checks import (
     check_declared,
     check_nothing_lost,
     check_undo,
-    notes_on_data_elsewhere,
     notes_on_same_project,
-    notes_on_shared_folders,
 )
 from controlplane.api.former_images import check_former_images
 from controlplane.api.given_up_data import given_up, warnings_of_return
 from controlplane.api.kept_settings import with_kept_settings
 from controlplane.api.majorities import risks_of_change, warnings_of
-from controlplane.api.one_time_work import notes_on_repeated_work
 from controlplane.api.other_names import notes_on_other_names
 from controlplane.api.outside_volumes import notes_on_outside_volumes
 from controlplane.api.replaced_data import notes_on_other_apps, notes_on_replaced_data
 from controlplane.api.requests import app_named, apply_command, undo_command
 from controlplane.api.setup_steps import warnings_of_early_steps
 from controlplane.api.sidecar_folders import notes_on_sidecar_folders
+from controlplane.api.spec_notes import notes_on_spec
 from controlplane.api.unchecked_ports import notes_on_unchecked_ports
 from controlplane.dispatcher.images import Images
 from controlplane.proposer import refusal
@@ -68,9 +66,7 @@ class Plans:
                 await check_declared(look.state, command, request.apply)
                 notes = notes_on_same_project(look.state, app, request.apply)
                 notes = notes or notes_on_other_apps(look.state, app, command.spec)
-                notes += notes_on_data_elsewhere(look.state, app, command.spec)
-                notes += notes_on_shared_folders(look.state, app, command.spec)
-                notes += notes_on_repeated_work(look.state, app, command.spec)
+                notes += notes_on_spec(look.state, app, command.spec)
             else:
                 await check_former_images(look.state, self._images, command)
                 await check_undo(look.state, command)

@@ -94,11 +94,18 @@ def objection(state: State, app: AppKey, spec: AppSpec) -> str | None:
 
 def _meet(nodes: Suitability, use: Use, mine: Uses, other: TaskSpec) -> bool:
     """Whether both would have the data. The same path is usual for databases that have separate
-    nodes by different labels, which do not contradict each other."""
-    if not may_meet(mine.get(use), other):
+    nodes by different labels."""
+    if use.is_folder and use in mine:
+        return may_share_node(nodes, mine[use], other)
+    return may_meet(mine.get(use), other)
+
+
+def may_share_node(nodes: Suitability, one: TaskSpec, other: TaskSpec) -> bool:
+    """Like `may_meet`, but also not if their labels select separate *nodes* now."""
+    if not may_meet(one, other):
         return False
-    first, second = mine[use].placement, other.placement
-    if not (use.is_folder and nodes.count(first, 1) and nodes.count(second, 1)):
+    first, second = one.placement, other.placement
+    if not (nodes.count(first, 1) and nodes.count(second, 1)):
         return True
     return bool(nodes.count(Placement(constraints=(*first.constraints, *second.constraints)), 1))
 

@@ -5,10 +5,14 @@ from dataclasses import replace
 import pytest
 
 from controlplane.api.checks import check_volumes
+from controlplane.api.drained_returns import notes_on_drained_returns
+from controlplane.api.names import Asked, running
 from controlplane.state.commands import ApplyApp
 from orb.errors import Conflict
 from orb.ids import AppKey
+from orb.lifecycle import Availability
 from orb.spec import Mount, MountKind, ServiceSpec, VolumeSpec
+from tests.api.looks import a_look
 from tests.factories import a_service_spec, an_app_spec
 from tests.reconcilers.test_database_folders import FILES
 from tests.reconcilers.test_joiners import Real
@@ -86,3 +90,23 @@ def test_it_is_handed_over_while_the_rest_of_its_app_runs_on(mount: Mount, kind:
 def test_it_is_free_once_the_service_no_longer_declares_it() -> None:
     toy = after(db(NAMED), db(replace(NAMED, read_only=True), replicas=0))
     check_volumes(toy.state, STAGING, an_app_spec(db(NAMED)))
+
+
+@pytest.mark.parametrize("availability", [Availability.DRAINING, Availability.CORDONED])
+def test_a_release_that_starts_it_on_a_drained_node_says_so(availability) -> None:
+    toy = after(db(NAMED), db(NAMED, replicas=0))
+    toy.set_availability("n1", availability)
+    warning = "warning: db was scaled to 0 and starts on n1: that node is drained, but has its data"
+    specs = (an_app_spec(db(NAMED, replicas=count)) for count in (0, 1))
+    assert [notes_on_drained_returns(toy.state, SHOP, spec) for spec in specs] == [
+        (),
+        (warning,) * (availability is Availability.DRAINING),
+    ]
+
+
+def test_exec_says_that_it_has_no_replica() -> None:
+    toy = after(db(NAMED), db(NAMED, replicas=0))
+    with pytest.raises(Conflict) as caught:
+        running(a_look(toy.state), Asked("default", "db"))
+    said = (caught.value.message, caught.value.remedy)
+    assert said == ("shop.db has no replica now", "`orbctl scale shop.db=1` starts one")

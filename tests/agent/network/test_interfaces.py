@@ -9,7 +9,7 @@ import pytest
 
 from tests.required import required
 
-OWN = ("br-lan", "br0", "br-wan.10", "br-cafe", "veth0", "veth-lan", "orb-lan")
+OWN = ("br-lan", "br0", "br-wan.10", "br-cafe", "veth0", "veth-lan", "vethernet0", "orb-lan")
 OF_CONTAINERS = ("br-e77f0a3c51d2", "orb-0a3c51d2e7", "veth0a3c51d", "vethQ3JKW9")
 
 

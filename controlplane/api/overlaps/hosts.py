@@ -1,0 +1,34 @@
+"""Paths that an environment would take from the host name of another one."""
+
+from collections.abc import Iterator
+
+from controlplane.api.overlaps.sides import Overlap, Side
+
+
+def shared_hosts(mine: Side, other: Side) -> Iterator[Overlap]:
+    """The rules of *mine* for host names that *other* serves. They are refused if this environment
+    has moved all services of that host away from it: then one override is missing. Otherwise it
+    may be meant, as for `example.com/staging`."""
+    theirs, ours = _served(other), _served(mine)
+    taken = {rule.where for one in other.services for rule in one.ingress}
+    names = {one.name for one in mine.services}
+    for service in mine.services:
+        for rule in service.ingress:
+            if rule.host not in theirs or rule.where in taken:  # the state refuses the latter
+                continue
+            twins = theirs[rule.host] & names
+            yield Overlap(
+                f"{service.name} takes the requests for {rule.where}, but {rule.host} is a host "
+                f"name of {other.key.app} in {other.key.environment}",
+                f"set another `x-orb.ingress` for {service.name} in {mine.key.environment}",
+                is_refused=bool(twins) and twins.isdisjoint(ours[rule.host]),
+            )
+
+
+def _served(side: Side) -> dict[str, set[str]]:
+    """The names of the services at each host name."""
+    found: dict[str, set[str]] = {}
+    for service in side.services:
+        for rule in service.ingress:
+            found.setdefault(rule.host, set()).add(service.name)
+    return found

@@ -1,0 +1,54 @@
+"""Refuses new overlaps, or warns of them. Those that an app has already hold up no change."""
+
+from collections.abc import Iterator
+from typing import Final
+
+from controlplane.api.overlaps.hosts import shared_hosts
+from controlplane.api.overlaps.names import crossing_names, shared_networks
+from controlplane.api.overlaps.sides import Overlap, Side, as_it_runs
+from controlplane.api.overlaps.storage import shared_volumes
+from controlplane.state.suitability import Suitability
+from controlplane.state.tables import State
+from orb.errors import Conflict
+from orb.ids import AppKey
+from orb.spec import AppSpec
+
+WARNINGS_MAX: Final = 5
+
+
+def check_overlaps(state: State, app: AppKey, spec: AppSpec, *, only_volumes: bool = False) -> None:
+    """Raises Conflict if the app would reach the data or the requests of another environment. An
+    undo or scale may end an outage, so *only_volumes* stop it."""
+    for one in _new(state, app, spec, only_volumes=only_volumes):
+        if one.is_refused:
+            raise Conflict(one.what, remedy=one.remedy)
+
+
+def notes_on_overlaps(state: State, app: AppKey, spec: AppSpec) -> tuple[str, ...]:
+    """Warnings of the overlaps that may be meant."""
+    found = dict.fromkeys(f"warning: {one.what}; {one.remedy}" for one in _new(state, app, spec))
+    return tuple(found)[:WARNINGS_MAX]
+
+
+def _new(
+    state: State, app: AppKey, spec: AppSpec, *, only_volumes: bool = False
+) -> Iterator[Overlap]:
+    nodes, now, then = Suitability(state.nodes), as_it_runs(state, app), Side(app, spec.services)
+    is_on_shared = not only_volumes and any(map(shared_networks, spec.services))
+    for key in sorted(key for key in state.apps if is_on_shared or key.app == app.app):
+        other = as_it_runs(state, key)
+        if key != app and (found := [*_between(nodes, then, other, only_volumes=only_volumes)]):
+            had = set(_between(nodes, now, other, only_volumes=only_volumes))
+            yield from (one for one in found if one not in had)
+
+
+def _between(
+    nodes: Suitability, mine: Side, other: Side, *, only_volumes: bool
+) -> Iterator[Overlap]:
+    is_copy = mine.key.app == other.key.app
+    if is_copy:
+        yield from shared_volumes(nodes, mine, other)
+    if is_copy and not only_volumes:
+        yield from shared_hosts(mine, other)
+    if not only_volumes:
+        yield from crossing_names(nodes, mine, other)

@@ -1,0 +1,86 @@
+"""Names that lead to the containers of another app on a shared network.
+
+The engine answers for a `hostname` and for `1.db` before Orb is asked. It knows no apps or
+environments, so it gives every such container that is on the network and on the node.
+"""
+
+from collections.abc import Iterator
+from typing import Final
+
+from controlplane.api.overlaps.sides import Overlap, Side
+from controlplane.state.suitability import Suitability
+from controlplane.state.written_volumes import may_share_node
+from orb.mentions import mentioned
+from orb.spec import ServiceSpec
+
+_APART: Final = "`constraints` that keep them on separate nodes"
+
+
+def shared_networks(service: ServiceSpec) -> set[str]:
+    """Its external networks, and those with a `name`."""
+    networking = service.task.container.networking
+    return set() if networking.mode else {one.outside for one in networking.networks} - {""}
+
+
+def crossing_names(nodes: Suitability, mine: Side, other: Side) -> Iterator[Overlap]:
+    """The names of either app that can lead to the other."""
+    yield from _calls(nodes, mine, other)
+    yield from _calls(nodes, other, mine)
+
+
+def _calls(nodes: Suitability, calling: Side, called: Side) -> Iterator[Overlap]:
+    own = {name.lower() for one in calling.services for name in _names(one)}
+    holders = [one for one in called.services if shared_networks(one)]
+    holders = [one for one in holders if not own.isdisjoint((_hostname(one), one.name.lower()))]
+    words = {one.name: _called_by(one) for one in calling.services} if holders else {}
+    for holder in holders:
+        callers = [
+            (one, min(both))
+            for one in calling.services
+            if (both := shared_networks(one) & shared_networks(holder))
+            and may_share_node(nodes, one.task, holder.task)
+        ]
+        hostname, numbered = _hostname(holder), f"1.{holder.name.lower()}"
+        for name in (hostname, numbered) if holder.name.lower() in own else (hostname,):
+            seen = [each for each in callers if name in words[each[0].name]]
+            if (name == numbered and seen) or (name in own and callers):
+                network = (seen or callers)[0][1]
+                yield _overlap(name, network, calling, called, holder, is_called=bool(seen))
+
+
+def _overlap(
+    name: str, network: str, calling: Side, called: Side, holder: ServiceSpec, *, is_called: bool
+) -> Overlap:
+    is_copy = calling.key.app == called.key.app
+    own_network = f"the network {network} another `name` in each environment, or use "
+    instead = f"call {name}.{calling.key.app}"
+    if name == _hostname(holder):
+        instead = "replace that `hostname` with a network alias, unless data is kept under it"
+    return Overlap(
+        f"calls of {calling.key.app} in {calling.key.environment} to {name} can reach "
+        f"{called.named(holder)}: they share the network {network}",
+        f"{instead}. Or {f'give {own_network}' if is_copy else 'use '}{_APART}",
+        is_refused=is_copy and is_called,
+    )
+
+
+def _hostname(service: ServiceSpec) -> str:
+    """Empty if it has placeholders, which usually name the task or its node."""
+    name = service.task.container.hostname
+    return "" if "{{" in name else name.lower()
+
+
+def _names(service: ServiceSpec) -> Iterator[str]:
+    container = service.task.container
+    yield from filter(None, (service.name, container.container_name, _hostname(service)))
+    yield from (alias for one in container.networking.endpoints for alias in one.aliases)
+
+
+def _called_by(service: ServiceSpec) -> set[str]:
+    """Each replica counts as `1.db`. Its own host name leads to itself."""
+    parts = (word.lower().partition(".") for word in mentioned(service))
+    words = {
+        f"1.{rest}" if first.isdigit() and rest else first + dot + rest
+        for first, dot, rest in parts
+    }
+    return words - {_hostname(service)}

@@ -1,0 +1,196 @@
+"""One manifest in two environments must not reach the data or the requests of the other."""
+
+import grpc
+import pytest
+import yaml
+
+from orb import manifest
+from orb.v1 import control_pb2 as pb
+from orb.v1 import types_pb2
+from tests.api.test_service import apply_request, told
+from tests.serving import serve
+
+APPLIED, WARNED, REFUSED = "applied", "warned", "refused"
+NFS = {"type": "nfs", "o": "addr=files.test,rw", "device": ":/shop"}
+EXTERNAL = {"external": True}
+SHARED = {"default": {"name": "back"}}
+
+
+def on(nodes):
+    return {"deploy": {"placement": {"constraints": [f"node.labels.for == {nodes}"]}}}
+
+
+def request_for(folder, environment, document):
+    path = folder / "compose.yaml"
+    path.write_text(yaml.safe_dump({"name": "shop", **document}))
+    request = apply_request(manifest.load([path], environment={}).app)
+    request.environment = environment
+    return request
+
+
+async def outcome(control, request):
+    """What `apply` does, and its words. `plan` must agree."""
+    found = []
+    for call, asked in ((control.Plan, pb.PlanRequest(apply=request)), (control.Apply, request)):
+        try:
+            reply = await call(asked, timeout=10)
+        except grpc.aio.AioRpcError as error:
+            found.append((REFUSED, *told(error)[1:]))
+        else:
+            lines = reply.changes if asked is request else reply.plan.notes
+            warnings = [line for line in lines if line.startswith("warning: ")]
+            found.append((WARNED if warnings else APPLIED, *warnings))
+    assert found[0] == found[1]
+    return found[0]
+
+
+def outcomes(folder, *steps):
+    async def story(served):
+        control = served.control()
+        return [await outcome(control, request_for(folder, *step)) for step in steps]
+
+    return serve(folder, story)
+
+
+def in_staging(folder, prod, staging):
+    first, second = outcomes(folder, ("prod", prod), ("staging", staging))
+    assert first == (APPLIED,)
+    return second
+
+
+def with_volume(volume, image="redis", mount="data:/data", **more):
+    db = {"image": image, "volumes": [mount], **more}
+    return {"services": {"db": db}, "volumes": {"data": volume}}
+
+
+def test_a_database_does_not_start_on_the_external_volume_of_another_environment(tmp_path):
+    assert in_staging(tmp_path, with_volume(EXTERNAL), with_volume(EXTERNAL)) == (
+        REFUSED,
+        "db shares the volume data with shop.db in prod",
+        (
+            "two databases on one volume destroy it: give it another `name` in each environment. "
+            "To take the data over, first remove db from prod: the volume stays"
+        ),
+    )
+
+
+@pytest.mark.parametrize(
+    ("prod", "staging", "expected"),
+    [
+        (with_volume({"driver_opts": NFS}), None, REFUSED),
+        (with_volume({"driver": "cloud", "name": "pg"}), None, REFUSED),
+        (with_volume({"driver": "cloud"}), None, APPLIED),
+        (with_volume({"driver_opts": {"type": "tmpfs", "device": "tmpfs"}}), None, APPLIED),
+        (with_volume(EXTERNAL, image="uploads"), None, WARNED),
+        (with_volume(EXTERNAL, mount="data:/data:ro"), None, APPLIED),
+        (with_volume(EXTERNAL), with_volume({**EXTERNAL, "name": "other"}), APPLIED),
+        (with_volume({"name": "data"}), with_volume(EXTERNAL), WARNED),
+        (with_volume(EXTERNAL), with_volume(EXTERNAL, deploy={"replicas": 0}), APPLIED),
+        (with_volume(EXTERNAL, **on("a")), with_volume(EXTERNAL, **on("b")), APPLIED),
+        (
+            with_volume({"driver_opts": NFS}, **on("a")),
+            with_volume({"driver_opts": NFS}, **on("b")),
+            REFUSED,
+        ),
+        (
+            with_volume({"driver_opts": NFS}),
+            with_volume({"driver_opts": {**NFS, "o": "addr=other.test"}}),
+            APPLIED,
+        ),
+    ],
+)
+def test_volumes(tmp_path, prod, staging, expected):
+    assert in_staging(tmp_path, prod, staging or prod)[0] == expected
+
+
+def test_a_database_without_replicas_is_not_scaled_onto_such_a_volume(tmp_path):
+    async def story(served):
+        control, off = served.control(), with_volume(EXTERNAL, deploy={"replicas": 0})
+        for step in (("prod", with_volume(EXTERNAL)), ("staging", off)):
+            await control.Apply(request_for(tmp_path, *step), timeout=10)
+        db = types_pb2.ServiceKey(environment="staging", app="shop", service="db")
+        with pytest.raises(grpc.aio.AioRpcError) as caught:
+            await control.Scale(pb.ScaleRequest(service=db, replicas=1), timeout=10)
+        return told(caught.value)[:2]
+
+    assert serve(tmp_path, story) == ("Conflict", "db shares the volume data with shop.db in prod")
+
+
+def test_an_overlap_is_told_once(tmp_path):
+    uploads = with_volume(EXTERNAL, image="uploads")
+    steps = (("prod", uploads), ("staging", uploads), ("staging", uploads), ("prod", uploads))
+    assert [one[0] for one in outcomes(tmp_path, *steps)] == [APPLIED, WARNED, APPLIED, APPLIED]
+
+
+def calling(url, hostname="", networks=SHARED, name="shop", **more):
+    db = {"image": "db", **({"hostname": hostname} if hostname else {}), **more}
+    web = {"image": "web", "environment": {"URL": url}, **more}
+    return {"name": name, "services": {"db": db, "web": web}, "networks": networks}
+
+
+def test_a_host_name_does_not_lead_into_another_environment(tmp_path):
+    assert in_staging(tmp_path, calling("db:6379", "db"), calling("db:6379", "db")) == (
+        REFUSED,
+        "calls of shop in staging to db can reach shop.db in prod: they share the network back",
+        (
+            "replace that `hostname` with a network alias, unless data is kept under it. Or give "
+            "the network back another `name` in each environment, or use `constraints` that keep "
+            "them on separate nodes"
+        ),
+    )
+
+
+@pytest.mark.parametrize(
+    ("prod", "staging", "expected"),
+    [
+        (calling("db:6379"), None, APPLIED),
+        (calling("db:6379", "db", networks={}), None, APPLIED),
+        (calling("db:6379", "db"), calling("db:6379"), REFUSED),
+        (calling("db:6379"), calling("db:6379", "db"), REFUSED),
+        (calling("tcp://Cache:1", "cache"), None, REFUSED),
+        (calling("db:6379", "db", {"default": {"name": "back", **EXTERNAL}}), None, REFUSED),
+        (calling("db:6379", "one"), calling("db:6379", "two"), APPLIED),
+        (calling("none", "db"), None, WARNED),
+        (calling("db:6379", "{{.Node.Hostname}}"), None, APPLIED),
+        (calling("tcp://2.db:6379"), None, REFUSED),
+        (calling("tcp://2.db.shop:6379"), None, APPLIED),
+        (calling("db:1", "db", **on("a")), calling("db:1", "db", **on("b")), APPLIED),
+        (calling("db:1", "db"), calling("db:1", "db", {"default": {"name": "other"}}), APPLIED),
+        (calling("db:1", "db"), calling("db:1", name="blog"), WARNED),
+        (calling("db:1", "cache"), calling("cache:1", name="blog"), APPLIED),
+    ],
+)
+def test_names(tmp_path, prod, staging, expected):
+    assert in_staging(tmp_path, prod, staging or prod)[0] == expected
+
+
+def serving(**rules):
+    def service(rule):
+        host, _, path = rule.partition("/")
+        ingress = [{"host": host, "path": f"/{path}", "tls": "off"}] if rule else []
+        return {"image": "web", "expose": [80], "x-orb": {"ingress": ingress}}
+
+    return {"services": {name: service(rule) for name, rule in rules.items()}}
+
+
+def test_a_new_service_does_not_take_a_path_of_the_host_of_another_environment(tmp_path):
+    staging = serving(web="staging.test", api="shop.test/api")
+    assert in_staging(tmp_path, serving(web="shop.test"), staging) == (
+        REFUSED,
+        "api takes the requests for shop.test/api, but shop.test is a host name of shop in prod",
+        "set another `x-orb.ingress` for api in staging",
+    )
+
+
+@pytest.mark.parametrize(
+    ("staging", "expected"),
+    [
+        (serving(web="", api="shop.test/api"), REFUSED),
+        (serving(web="shop.test/staging"), WARNED),
+        (serving(preview="shop.test/preview"), WARNED),
+        (serving(web="staging.test", api="staging.test/api"), APPLIED),
+        ({**serving(api="shop.test/api"), "name": "other"}, APPLIED),
+    ],
+)
+def test_hosts(tmp_path, staging, expected):
+    assert in_staging(tmp_path, serving(web="shop.test"), staging)[0] == expected
