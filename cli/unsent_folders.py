@@ -89,7 +89,8 @@ def _needs() -> str:
     from orb.manifest.grants import FOLDER_BYTES_MAX, FOLDER_FILES_MAX
 
     return (
-        f"`:ro` in all services, at most {FOLDER_FILES_MAX} files and {FOLDER_BYTES_MAX >> 20} "
+        "`:ro` in all services and profiles, also for a volume with that `device`, "
+        f"at most {FOLDER_FILES_MAX} files and {FOLDER_BYTES_MAX >> 20} "
         f"MiB, no file above {CONTENT_BYTES_MAX >> 10} KiB, no link or unreadable file, no folder "
         "in place of a file, and room among the other files of the app"
     )

@@ -115,7 +115,7 @@ def _held(state: State, service: Service, wanted: Uses) -> Iterator[tuple[Use, T
     for revision in state.revisions_of_service.get(service.key, ()):
         task = state.specs[service.key, revision]
         uses = [use for use in _uses(service.spec, task) if use in wanted]
-        if uses and (revision == service.revision or _may_run(state, service, revision)):
+        if uses and (revision == service.revision or may_run(state, service, revision)):
             yield from ((use, task) for use in uses)
 
 
@@ -130,7 +130,8 @@ def _kept(state: State, service: Service, wanted: Uses) -> Iterator[tuple[Use, T
             yield use, spec.task
 
 
-def _may_run(state: State, service: Service, revision: int) -> bool:
+def may_run(state: State, service: Service, revision: int) -> bool:
+    """Whether an older revision runs, or may return in a rollback."""
     if revision in {service.opened, retained_revision(state, service)}:
         return True
     replicas = (replica.key for replica in state.replicas_in(service.key))

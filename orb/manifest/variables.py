@@ -52,7 +52,7 @@ def _warn_of_usual_values(files: Node, used: Mapping[str, str], context: Context
         return
     items = files.items if isinstance(files, ListNode) else (files,)
     paths = {context.path(text) for text in map(word_of, items) if text}
-    if own in paths or own.with_name(".env") not in paths:
+    if own.with_name(".env") not in paths:
         return
     silent = Problems()
     usual, replaced = (
@@ -66,7 +66,7 @@ def _warn_of_usual_values(files: Node, used: Mapping[str, str], context: Context
         context.problems.warn(
             files.place,
             f"`env_file` gives {excerpt(', '.join(stale))} the values of .env, not of {own.name}",
-            f"Add {own.name} to `env_file` in the override file of this environment.",
+            f"List {own.name} after it in `env_file`, in the override file of this environment.",
         )
 
 

@@ -1,13 +1,21 @@
 """One manifest in two environments must not reach the data or the requests of the other."""
 
+from dataclasses import replace
+
 import grpc
 import pytest
 import yaml
 
+from controlplane.api.overlaps.judge import check_overlaps
+from controlplane.state.commands import ApplyApp
 from orb import manifest
+from orb.errors import Conflict
+from orb.spec import VolumeSpec
 from orb.v1 import control_pb2 as pb
 from orb.v1 import types_pb2
+from tests.api.test_data_at_zero import NAMED, SHOP, STAGING, after, db
 from tests.api.test_service import apply_request, told
+from tests.factories import an_app_spec
 from tests.serving import serve
 
 APPLIED, WARNED, REFUSED = "applied", "warned", "refused"
@@ -69,7 +77,8 @@ def test_a_database_does_not_start_on_the_external_volume_of_another_environment
         "db shares the volume data with shop.db in prod",
         (
             "two databases on one volume destroy it: give it another `name` in each environment. "
-            "To take the data over, first remove db from prod: the volume stays"
+            "To take the data over, first remove db from prod, and let that release end: the "
+            "volume stays"
         ),
     )
 
@@ -108,12 +117,46 @@ def test_a_database_without_replicas_is_not_scaled_onto_such_a_volume(tmp_path):
         control, off = served.control(), with_volume(EXTERNAL, deploy={"replicas": 0})
         for step in (("prod", with_volume(EXTERNAL)), ("staging", off)):
             await control.Apply(request_for(tmp_path, *step), timeout=10)
-        db = types_pb2.ServiceKey(environment="staging", app="shop", service="db")
+        key = types_pb2.ServiceKey(environment="staging", app="shop", service="db")
         with pytest.raises(grpc.aio.AioRpcError) as caught:
-            await control.Scale(pb.ScaleRequest(service=db, replicas=1), timeout=10)
+            await control.Scale(pb.ScaleRequest(service=key, replicas=1), timeout=10)
         return told(caught.value)[:2]
 
     assert serve(tmp_path, story) == ("Conflict", "db shares the volume data with shop.db in prod")
+
+
+def external(name):
+    return replace(NAMED, volume=VolumeSpec(name="data", external=True, outside_name=name))
+
+
+def test_so_is_one_that_has_run_on_another_volume():
+    toy = after(db(external("prod")))
+    for version in (db(external("staging")), db(external("prod"), replicas=0)):
+        toy.do(ApplyApp(environment="staging", spec=an_app_spec(version)))
+        toy.run(30)
+    with pytest.raises(Conflict):
+        check_overlaps(toy.state, STAGING, an_app_spec(db(external("prod"))), only_volumes=True)
+
+
+def test_a_database_at_zero_keeps_its_volume_and_returns_to_it():
+    toy, spec = (
+        after(db(external("a")), db(external("a"), replicas=0)),
+        an_app_spec(db(external("a"))),
+    )
+    with pytest.raises(Conflict):
+        check_overlaps(toy.state, STAGING, spec)
+    toy.do(ApplyApp(environment="staging", spec=spec))  # as an older server allowed it
+    check_overlaps(toy.state, SHOP, spec)
+
+
+def test_a_volume_is_free_only_once_no_rollback_can_return_to_it():
+    toy, spec = after(db(external("old"))), an_app_spec(db(external("old")))
+    toy.apply_app(db(external("new")))
+    toy.run(2)
+    with pytest.raises(Conflict):
+        check_overlaps(toy.state, STAGING, spec)
+    toy.run(600)
+    check_overlaps(toy.state, STAGING, spec)
 
 
 def test_an_overlap_is_told_once(tmp_path):
@@ -164,6 +207,18 @@ def test_names(tmp_path, prod, staging, expected):
     assert in_staging(tmp_path, prod, staging or prod)[0] == expected
 
 
+def test_a_new_call_to_a_name_that_crosses_already_is_not_refused(tmp_path):
+    quiet = calling("none", "db")
+    steps = (("prod", quiet), ("staging", quiet), ("prod", calling("db:1", "db")))
+    assert [one[0] for one in outcomes(tmp_path, *steps)] == [APPLIED, WARNED, WARNED]
+
+
+def test_the_name_of_a_database_or_user_is_no_call(tmp_path):
+    app = calling("none", "cloud")
+    app["services"]["web"]["environment"] = {"POSTGRES_DB": "cloud", "DB_USER": "cloud"}
+    assert in_staging(tmp_path, app, app)[0] == WARNED
+
+
 def serving(**rules):
     def service(rule):
         host, _, path = rule.partition("/")
@@ -194,3 +249,13 @@ def test_a_new_service_does_not_take_a_path_of_the_host_of_another_environment(t
 )
 def test_hosts(tmp_path, staging, expected):
     assert in_staging(tmp_path, serving(web="shop.test"), staging)[0] == expected
+
+
+def test_an_environment_keeps_its_host_beside_a_path_of_another(tmp_path):
+    steps = (
+        ("prod", serving(web="shop.test")),
+        ("staging", serving(next="shop.test/preview")),
+        ("prod", serving(web="shop.test", next="next.test")),
+        ("prod", serving(web="shop.test", next="next.test", api="shop.test/api")),
+    )
+    assert [one[0] for one in outcomes(tmp_path, *steps)] == [APPLIED, WARNED, APPLIED, WARNED]

@@ -14,6 +14,7 @@ WARNING = "`env_file` gives 'DB, KEY' the values of .env, not of .env.staging"
         ("env_file: [{path: ./.env}]", "staging", [WARNING]),
         ("env_file: .env, environment: [DB, 'KEY=${KEY}']", "staging", []),
         ("env_file: [.env, .env.staging]", "staging", []),
+        ("env_file: [.env.staging, .env]", "staging", [WARNING]),
         ("env_file: [.env, other.env]", "staging", []),
         ("env_file: .env", "prod", []),
         ("env_file: .env", "default", []),

@@ -5,22 +5,23 @@ from collections.abc import Iterator
 from controlplane.api.overlaps.sides import Overlap, Side
 
 
-def shared_hosts(mine: Side, other: Side) -> Iterator[Overlap]:
-    """The rules of *mine* for host names that *other* serves. They are refused if this environment
-    has moved all services of that host away from it: then one override is missing. Otherwise it
-    may be meant, as for `example.com/staging`."""
-    theirs, ours = _served(other), _served(mine)
-    taken = {rule.where for one in other.services for rule in one.ingress}
-    names = {one.name for one in mine.services}
-    for service in mine.services:
+def shared_hosts(now: Side, then: Side, other: Side) -> Iterator[Overlap]:
+    """The new rules for host names that *other* serves. They are refused if this environment has
+    moved all services of that host away from it: then one override is missing. Otherwise it may be
+    meant, as for `example.com/staging`."""
+    theirs, ours, had = _served(other), _served(then), _served(now)
+    # The state refuses those of the other app.
+    known = {rule.where for one in (*now.services, *other.services) for rule in one.ingress}
+    names = {one.name for one in then.services}
+    for service in then.services:
         for rule in service.ingress:
-            if rule.host not in theirs or rule.where in taken:  # the state refuses the latter
+            if rule.host not in theirs or rule.where in known:
                 continue
-            twins = theirs[rule.host] & names
+            twins = set() if rule.host in had else theirs[rule.host] & names
             yield Overlap(
                 f"{service.name} takes the requests for {rule.where}, but {rule.host} is a host "
                 f"name of {other.key.app} in {other.key.environment}",
-                f"set another `x-orb.ingress` for {service.name} in {mine.key.environment}",
+                f"set another `x-orb.ingress` for {service.name} in {then.key.environment}",
                 is_refused=bool(twins) and twins.isdisjoint(ours[rule.host]),
             )
 

@@ -34,21 +34,12 @@ def _new(
     state: State, app: AppKey, spec: AppSpec, *, only_volumes: bool = False
 ) -> Iterator[Overlap]:
     nodes, now, then = Suitability(state.nodes), as_it_runs(state, app), Side(app, spec.services)
-    is_on_shared = not only_volumes and any(map(shared_networks, spec.services))
-    for key in sorted(key for key in state.apps if is_on_shared or key.app == app.app):
-        other = as_it_runs(state, key)
-        if key != app and (found := [*_between(nodes, then, other, only_volumes=only_volumes)]):
-            had = set(_between(nodes, now, other, only_volumes=only_volumes))
-            yield from (one for one in found if one not in had)
-
-
-def _between(
-    nodes: Suitability, mine: Side, other: Side, *, only_volumes: bool
-) -> Iterator[Overlap]:
-    is_copy = mine.key.app == other.key.app
-    if is_copy:
-        yield from shared_volumes(nodes, mine, other)
-    if is_copy and not only_volumes:
-        yield from shared_hosts(mine, other)
-    if not only_volumes:
-        yield from crossing_names(nodes, mine, other)
+    is_on_shared = any(map(shared_networks, spec.services))
+    for key in sorted(state.apps.keys() - {app}):
+        is_copy = key.app == app.app
+        if is_copy:
+            yield from shared_volumes(state, nodes, then, key)
+        if is_copy and not only_volumes:
+            yield from shared_hosts(now, then, as_it_runs(state, key))
+        if is_on_shared and not only_volumes:
+            yield from crossing_names(nodes, now, then, as_it_runs(state, key))

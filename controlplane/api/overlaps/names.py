@@ -4,15 +4,18 @@ The engine answers for a `hostname` and for `1.db` before Orb is asked. It knows
 environments, so it gives every such container that is on the network and on the node.
 """
 
+import re
 from collections.abc import Iterator
 from typing import Final
 
-from controlplane.api.overlaps.sides import Overlap, Side
+from controlplane.api.overlaps.sides import Overlap, Side, named
 from controlplane.state.suitability import Suitability
 from controlplane.state.written_volumes import may_share_node
 from orb.mentions import mentioned
 from orb.spec import ServiceSpec
 
+_NO_HOST: Final = re.compile("POSTGRES_DB|_DATABASE$|(DB|USER)_?NAME$|USER$|PASS(WORD)?$")
+"""Variables whose value is often the name of the app, but no host."""
 _APART: Final = "`constraints` that keep them on separate nodes"
 
 
@@ -22,10 +25,16 @@ def shared_networks(service: ServiceSpec) -> set[str]:
     return set() if networking.mode else {one.outside for one in networking.networks} - {""}
 
 
-def crossing_names(nodes: Suitability, mine: Side, other: Side) -> Iterator[Overlap]:
-    """The names of either app that can lead to the other."""
-    yield from _calls(nodes, mine, other)
-    yield from _calls(nodes, other, mine)
+def crossing_names(nodes: Suitability, now: Side, then: Side, other: Side) -> Iterator[Overlap]:
+    """The names of either app that begin to lead to the other. A new call to a name that does so
+    *now* only gets a warning."""
+    if found := [*_calls(nodes, then, other), *_calls(nodes, other, then)]:
+        had = {one.what: one for one in (*_calls(nodes, now, other), *_calls(nodes, other, now))}
+        for one in found:
+            if one.what not in had:
+                yield one
+            elif one.is_refused and not had[one.what].is_refused:
+                yield one._replace(is_refused=False)
 
 
 def _calls(nodes: Suitability, calling: Side, called: Side) -> Iterator[Overlap]:
@@ -58,7 +67,7 @@ def _overlap(
         instead = "replace that `hostname` with a network alias, unless data is kept under it"
     return Overlap(
         f"calls of {calling.key.app} in {calling.key.environment} to {name} can reach "
-        f"{called.named(holder)}: they share the network {network}",
+        f"{named(called.key, holder.name)}: they share the network {network}",
         f"{instead}. Or {f'give {own_network}' if is_copy else 'use '}{_APART}",
         is_refused=is_copy and is_called,
     )
@@ -78,7 +87,7 @@ def _names(service: ServiceSpec) -> Iterator[str]:
 
 def _called_by(service: ServiceSpec) -> set[str]:
     """Each replica counts as `1.db`. Its own host name leads to itself."""
-    parts = (word.lower().partition(".") for word in mentioned(service))
+    parts = (word.lower().partition(".") for word in mentioned(service, _NO_HOST))
     words = {
         f"1.{rest}" if first.isdigit() and rest else first + dot + rest
         for first, dot, rest in parts

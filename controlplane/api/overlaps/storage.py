@@ -1,42 +1,72 @@
 """Volumes that are the same in all environments: external ones, and those of file servers."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from posixpath import normpath
+from typing import NamedTuple
 
-from controlplane.api.overlaps.sides import Overlap, Side
+from controlplane.api.overlaps.sides import Overlap, Side, named
 from controlplane.state.former_revisions import is_off
 from controlplane.state.suitability import Suitability
-from controlplane.state.written_volumes import may_share_node
+from controlplane.state.tables import State
+from controlplane.state.written_volumes import may_run, may_share_node
 from orb.data_folders import has_database
-from orb.spec import Mount, ServiceSpec, VolumeSpec
+from orb.ids import AppKey, ServiceKey
+from orb.spec import TaskSpec, VolumeSpec
 from orb.volumes import is_on_one_node
 
-_Place = tuple[str, str]
-"""The name of a volume or the address of a share, and the folder in it."""
+
+class _Use(NamedTuple):
+    """A volume to which a version of a service writes."""
+
+    place: tuple[str, str]
+    """The name of the volume or the address of the share, and the folder in it."""
+    volume: VolumeSpec
+    task: TaskSpec
+    is_database: bool
 
 
-def shared_volumes(nodes: Suitability, mine: Side, other: Side) -> Iterator[Overlap]:
-    """The volumes to which a service would write, as the service of that name does there.
+def shared_volumes(
+    state: State, nodes: Suitability, then: Side, other: AppKey
+) -> Iterator[Overlap]:
+    """The volumes that a service begins to share with the service of its name in *other*."""
+    for service in (one for one in then.services if not is_off(one)):
+        if wanted := [*_uses(service.task)]:
+            theirs = [*_held(state, ServiceKey(*other, service.name))]
+            before = [*_held(state, ServiceKey(*then.key, service.name))]
+            had = {(use.place, is_refused) for use, is_refused in _meeting(nodes, before, theirs)}
+            for use, is_refused in _meeting(nodes, wanted, theirs):
+                if had.isdisjoint({(use.place, is_refused), (use.place, True)}):
+                    yield _overlap(service.name, use.volume, other, is_refused=is_refused)
 
-    It is refused for a database, unless only one side calls the volume `external`: that declares
-    it as shared."""
-    theirs = _users(other)
-    for name, service in _users(mine).items():
-        if (twin := theirs.get(name)) is None:
-            continue
-        written = {place: volume for place, _, volume in _written(twin)}
-        for place, mount, volume in _written(service):
-            if (same := written.get(place)) is None or (_is_plain(volume) and _is_plain(same)):
+
+def _meeting(
+    nodes: Suitability, mine: Sequence[_Use], theirs: Sequence[_Use]
+) -> Iterator[tuple[_Use, bool]]:
+    """Those of *mine* that have the same data, and whether that is refused. It is for a database,
+    unless only one side calls the volume `external`: that declares it as shared."""
+    for use in mine:
+        volume = use.volume
+        for same in (one for one in theirs if one.place == use.place):
+            if _is_plain(volume) and _is_plain(same.volume):
                 continue
             is_local = is_on_one_node(volume.driver, volume.driver_opts)
-            if not is_local or may_share_node(nodes, service.task, twin.task):
-                is_database = has_database(service.task, mount.source, mount.target)
-                is_declared = volume.external != same.external
-                yield _overlap(service, volume, other, is_refused=is_database and not is_declared)
+            if not is_local or may_share_node(nodes, use.task, same.task):
+                yield use, use.is_database and volume.external == same.volume.external
 
 
-def _users(side: Side) -> dict[str, ServiceSpec]:
-    return {one.name: one for one in side.services if not is_off(one) or one.name in side.have_run}
+def _held(state: State, key: ServiceKey) -> Iterator[_Use]:
+    """Those of all versions that run or may return. Without replicas, it keeps those that it
+    declares and has had on a node."""
+    if (service := state.services.get(key)) is None:
+        return
+    if is_off(service.spec):
+        tasks = (task for one in state.replicas_in(key) for task in state.tasks_in(one.key))
+        had = {use.place for task in tasks if task.node for use in _uses(state.spec_of(task))}
+        yield from (use for use in _uses(service.spec.task) if use.place in had)
+        return
+    for revision in state.revisions_of_service.get(key, ()):
+        if revision == service.revision or may_run(state, service, revision):
+            yield from _uses(state.specs[key, revision])
 
 
 def _is_plain(volume: VolumeSpec) -> bool:
@@ -44,25 +74,26 @@ def _is_plain(volume: VolumeSpec) -> bool:
     return not (volume.external or volume.driver or volume.driver_opts)
 
 
-def _overlap(service: ServiceSpec, volume: VolumeSpec, other: Side, *, is_refused: bool) -> Overlap:
+def _overlap(service: str, volume: VolumeSpec, other: AppKey, *, is_refused: bool) -> Overlap:
     remedy = f"give it another `{'device' if _share(volume) else 'name'}` in each environment"
     if is_refused:
         remedy = (
             f"two databases on one volume destroy it: {remedy}. To take the data over, first "
-            f"remove {service.name} from {other.key.environment}: the volume stays"
+            f"remove {service} from {other.environment}, and let that release end: the volume stays"
         )
-    what = f"{service.name} shares the volume {volume.name} with {other.named(service)}"
+    what = f"{service} shares the volume {volume.name} with {named(other, service)}"
     return Overlap(what, remedy, is_refused)
 
 
-def _written(service: ServiceSpec) -> Iterator[tuple[_Place, Mount, VolumeSpec]]:
+def _uses(task: TaskSpec) -> Iterator[_Use]:
     """A value with placeholders may be another one in each environment."""
-    for mount in service.task.container.mounts:
+    for mount in task.container.mounts:
         if (volume := mount.volume) is None or mount.read_only:
             continue
         name = _share(volume) or volume.outside_name or (volume.name if volume.external else "")
         if name and "{{" not in name + mount.subpath:
-            yield (name, normpath(mount.subpath)), mount, volume
+            is_database = has_database(task, mount.source, mount.target)
+            yield _Use((name, normpath(mount.subpath)), volume, task, is_database)
 
 
 def _share(volume: VolumeSpec) -> str:
