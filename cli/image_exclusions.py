@@ -2,7 +2,7 @@
 so `COPY . .` would never use the builder's cache."""
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
 from fnmatch import fnmatchcase
 from pathlib import Path, PurePath
@@ -15,6 +15,7 @@ from cli.queries import Failed
 from cli.screen import note
 
 IGNORE_FILE: Final = ".dockerignore"
+_KEYS: Final = "the keys of the local cluster"
 _LINKS_MAX: Final = 40
 """Links in a row that Linux follows."""
 _SPECIAL: Final = re.compile(r"[][\\^(){}|+#!]|^\s|\s$")
@@ -31,7 +32,14 @@ def exclude_clusters(context: Path, dockerfile: str = "") -> None:
             keys = [each.relative_to(root) for each in (cluster / "certs").rglob("*.pem")]
         main, *own = _ignore_files(root, dockerfile)
         for file in (main, *filter(Path.is_file, own)):
-            _exclude(root, cluster.relative_to(root), keys, file)
+            _exclude(root, cluster.relative_to(root), keys, file, _KEYS)
+
+
+def exclude_file(root: Path, dockerfile: str, path: PurePath, what: str) -> None:
+    """The same for one file below the resolved *root*, which contains *what*. Raises Failed."""
+    main, *own = _ignore_files(root, dockerfile)
+    for file in (main, *filter(Path.is_file, own)):
+        _exclude(root, path, [path], file, what)
 
 
 def check_links(context: Path, dockerfile: str | None = "") -> None:
@@ -90,21 +98,24 @@ def _clusters_in(root: Path) -> Iterator[Path]:
             yield folder
 
 
-def _exclude(root: Path, cluster: PurePath, keys: Iterable[PurePath], file: Path) -> None:
+def _exclude(
+    root: Path, cluster: PurePath, keys: Collection[PurePath], file: Path, what: str
+) -> None:
     path = cluster.as_posix()
     try:
         text = file.read_bytes().decode(errors="replace") if file.exists() else ""
         if not (path := _missing_line(cluster, keys, text.split("\n"))):
             return
-        _check_alone(root, cluster)
+        if cluster not in keys:
+            _check_alone(root, cluster)
         with file.open("a", encoding="utf-8") as output:
             output.write("\n" * (text[-1:] not in {"", "\n"}) + f"{path}\n")
     except OSError as error:
         raise Failed(
             f"{file} cannot be changed: {error.strerror}",
-            remedy=f"add the line {path}: images must not contain the keys of the local cluster",
+            remedy=f"add the line {path}: images must not contain {what}",
         ) from None
-    note(f"{file}: added {path}, so that images do not contain the keys of the local cluster")
+    note(f"{file}: added {path}, so that images do not contain {what}")
 
 
 def _check_alone(root: Path, cluster: PurePath) -> None:
@@ -119,7 +130,7 @@ def _check_alone(root: Path, cluster: PurePath) -> None:
         )
 
 
-def _missing_line(cluster: PurePath, keys: Iterable[PurePath], lines: Iterable[str]) -> str:
+def _missing_line(cluster: PurePath, keys: Collection[PurePath], lines: Iterable[str]) -> str:
     """The line to add; none if one surely excludes the cluster or a folder above it, and no later
     one may bring back a key. For Docker, `*` matches no slash.
 
@@ -130,7 +141,7 @@ def _missing_line(cluster: PurePath, keys: Iterable[PurePath], lines: Iterable[s
     folders = [each.as_posix() for each in (cluster, *cluster.parents) if each.name]
     to_keys = {each.as_posix() for key in keys for each in (key, *key.parents) if each.name}
     whole = _SPECIAL.sub("?", cluster.as_posix())
-    content = f"{whole}/**"
+    content = whole if cluster in keys else f"{whole}/**"  # a file has none below it
     is_excluded = has_exception = False
     for line in map(str.strip, lines):
         pattern = normpath(line.removeprefix("!").lstrip()).strip("/").removesuffix("/**")

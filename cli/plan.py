@@ -138,6 +138,7 @@ def plan(
             write(written, scope, planned, view)
         show(view, output if written is None else "table")
     if written is not None:
+        note("note: the file has the app's secrets and variables: keep it out of Git and images")
         note(f"saved as {written}; run it with `orbctl apply {shlex.quote(str(written))}`")
     if by_exit_code and view.changed:
         raise SystemExit(EXIT_CHANGES)

@@ -86,6 +86,12 @@ def is_plan(path: Path) -> bool:
         return _is_plan(start + file.read(BYTES_MAX) if b"{" in start else start)
 
 
+def begins_as_plan(path: Path) -> bool:
+    """Whether the file is a plan as `write` saves it. It reads only the start."""
+    with path.open("rb") as file:
+        return _is_plan(file.read(_START_BYTES))
+
+
 def _is_plan(content: bytes) -> bool:
     """The start shows a plan even if it is cut off; tools such as `jq` may have changed that."""
     if f'"kind": "{KIND}"'.encode() in content[:_START_BYTES]:
