@@ -76,8 +76,8 @@ def test_a_database_does_not_start_on_the_external_volume_of_another_environment
         REFUSED,
         "db shares the volume data with shop.db in prod",
         (
-            "two databases on one volume destroy it: give it another `name` in each environment. "
-            "To take the data over, first remove db from prod, and let that release end: the "
+            "two databases on one volume destroy it: give it another `name` here. "
+            "To take the data over, first remove shop.db in prod, and let that release end: the "
             "volume stays"
         ),
     )
@@ -123,6 +123,21 @@ def test_a_database_without_replicas_is_not_scaled_onto_such_a_volume(tmp_path):
         return told(caught.value)[:2]
 
     assert serve(tmp_path, story) == ("Conflict", "db shares the volume data with shop.db in prod")
+
+
+@pytest.mark.parametrize(
+    ("environment", "image", "expected"),
+    [
+        ("staging", "redis", REFUSED),
+        ("staging", "uploads", WARNED),
+        ("prod", "redis", REFUSED),
+        ("prod", "uploads", APPLIED),
+    ],
+)
+def test_an_app_of_another_name_counts_too(tmp_path, environment, image, expected):
+    app = with_volume(EXTERNAL, image=image)
+    steps = (("prod", app), (environment, {**app, "name": "review"}))
+    assert [one[0] for one in outcomes(tmp_path, *steps)] == [APPLIED, expected]
 
 
 def external(name):
@@ -244,7 +259,7 @@ def test_a_new_service_does_not_take_a_path_of_the_host_of_another_environment(t
         (serving(web="shop.test/staging"), WARNED),
         (serving(preview="shop.test/preview"), WARNED),
         (serving(web="staging.test", api="staging.test/api"), APPLIED),
-        ({**serving(api="shop.test/api"), "name": "other"}, APPLIED),
+        ({**serving(api="shop.test/api"), "name": "other"}, WARNED),
     ],
 )
 def test_hosts(tmp_path, staging, expected):

@@ -6,13 +6,13 @@ from controlplane.api.overlaps.sides import Overlap, Side
 
 
 def shared_hosts(now: Side, then: Side, other: Side) -> Iterator[Overlap]:
-    """The new rules for host names that *other* serves. They are refused if this environment has
+    """The new rules for host names that *other* serves. They are refused if a copy of that app has
     moved all services of that host away from it: then one override is missing. Otherwise it may be
     meant, as for `example.com/staging`."""
     theirs, ours, had = _served(other), _served(then), _served(now)
     # The state refuses those of the other app.
     known = {rule.where for one in (*now.services, *other.services) for rule in one.ingress}
-    names = {one.name for one in then.services}
+    names = {one.name for one in then.services if then.key.app == other.key.app}
     for service in then.services:
         for rule in service.ingress:
             if rule.host not in theirs or rule.where in known:

@@ -6,7 +6,7 @@ from typing import Final
 from controlplane.api.overlaps.hosts import shared_hosts
 from controlplane.api.overlaps.names import crossing_names, shared_networks
 from controlplane.api.overlaps.sides import Overlap, Side, as_it_runs
-from controlplane.api.overlaps.storage import shared_volumes
+from controlplane.api.overlaps.storage import shared_volumes, with_common_volumes
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import State
 from orb.errors import Conflict
@@ -34,12 +34,12 @@ def _new(
     state: State, app: AppKey, spec: AppSpec, *, only_volumes: bool = False
 ) -> Iterator[Overlap]:
     nodes, now, then = Suitability(state.nodes), as_it_runs(state, app), Side(app, spec.services)
+    writers = with_common_volumes(then)
+    is_hosted = any(one.ingress for one in spec.services)
     is_on_shared = any(map(shared_networks, spec.services))
     for key in sorted(state.apps.keys() - {app}):
-        is_copy = key.app == app.app
-        if is_copy:
-            yield from shared_volumes(state, nodes, then, key)
-        if is_copy and not only_volumes:
+        yield from shared_volumes(state, nodes, writers, key)
+        if is_hosted and key.environment != app.environment and not only_volumes:
             yield from shared_hosts(now, then, as_it_runs(state, key))
         if is_on_shared and not only_volumes:
             yield from crossing_names(nodes, now, then, as_it_runs(state, key))

@@ -25,18 +25,29 @@ class _Use(NamedTuple):
     is_database: bool
 
 
+def with_common_volumes(side: Side) -> Side:
+    """Only its services that run and write to volumes which others can have too."""
+    running = (one for one in side.services if not is_off(one))
+    return Side(side.key, [one for one in running if any(_uses(one.task))])
+
+
 def shared_volumes(
     state: State, nodes: Suitability, then: Side, other: AppKey
 ) -> Iterator[Overlap]:
-    """The volumes that a service begins to share with the service of its name in *other*."""
-    for service in (one for one in then.services if not is_off(one)):
-        if wanted := [*_uses(service.task)]:
-            theirs = [*_held(state, ServiceKey(*other, service.name))]
-            before = [*_held(state, ServiceKey(*then.key, service.name))]
-            had = {(use.place, is_refused) for use, is_refused in _meeting(nodes, before, theirs)}
-            for use, is_refused in _meeting(nodes, wanted, theirs):
-                if had.isdisjoint({(use.place, is_refused), (use.place, True)}):
-                    yield _overlap(service.name, use.volume, other, is_refused=is_refused)
+    """The volumes that a service begins to share with the service of its name in *other*. Apps of
+    one environment share them on purpose, or hand them over: only a running database counts."""
+    is_apart = other.environment != then.key.environment
+    for service in then.services:
+        twin = state.services.get(ServiceKey(*other, service.name))
+        if twin is None or (is_off(twin.spec) and not is_apart):
+            continue
+        theirs = [*_held(state, twin.key)]
+        before = [*_held(state, ServiceKey(*then.key, service.name))]
+        had = {(use.place, is_refused) for use, is_refused in _meeting(nodes, before, theirs)}
+        for use, is_refused in _meeting(nodes, [*_uses(service.task)], theirs):
+            is_new = had.isdisjoint({(use.place, is_refused), (use.place, True)})
+            if is_new and (is_apart or is_refused):
+                yield _overlap(service.name, use.volume, other, is_refused=is_refused)
 
 
 def _meeting(
@@ -75,11 +86,11 @@ def _is_plain(volume: VolumeSpec) -> bool:
 
 
 def _overlap(service: str, volume: VolumeSpec, other: AppKey, *, is_refused: bool) -> Overlap:
-    remedy = f"give it another `{'device' if _share(volume) else 'name'}` in each environment"
+    remedy = f"give it another `{'device' if _share(volume) else 'name'}` here"
     if is_refused:
         remedy = (
             f"two databases on one volume destroy it: {remedy}. To take the data over, first "
-            f"remove {service} from {other.environment}, and let that release end: the volume stays"
+            f"remove {named(other, service)}, and let that release end: the volume stays"
         )
     what = f"{service} shares the volume {volume.name} with {named(other, service)}"
     return Overlap(what, remedy, is_refused)
