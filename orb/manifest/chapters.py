@@ -51,6 +51,7 @@ DIFFERENCES: Final = (
     "* A `hostname` loses its final dot, with a warning.",
     "* A range of `ports` is refused after an entry with other settings for one of its ports.",
     "* A manifest from a pipe, or anywhere below `/dev/shm`, counts as one in the current folder.",
+    "  It gets no `compose.prod.yaml` unless you name that with `-f`; `apply` warns of this.",
     "* If you entered the folder by a symbolic link, `..` is the parent of the real folder.",
     "* If the only manifest of a folder is a broken link, that is an error; the folders above do",
     "  not count. A broken link to an override or `.env` gets a warning.",

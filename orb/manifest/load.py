@@ -58,6 +58,7 @@ from orb.manifest.ports import warn_of_mail_ports
 from orb.manifest.pre_start import with_jobs
 from orb.manifest.proxy_suggestions import Suggestion, note_proxied
 from orb.manifest.schedulers import warn_of_schedulers
+from orb.manifest.unread_overrides import unread_override
 from orb.spec import DEFAULT_ENVIRONMENT, AppSpec
 from orb.validate import findings
 
@@ -146,8 +147,7 @@ def load(
     files = Files(problems := Problems())
     listed = paths or _listed(environment, target_environment, files, problems)
     manifests = _manifests(listed, target_environment, problems)
-    folder = folder_of(manifests[0])
-    folders = (folder,) if paths else (folder, Path())
+    folders = (folder := folder_of(manifests[0]), *(() if paths else (Path(),)))
     variables = _variables(folders, target_environment, environment, files, problems)
     partial = why_partial(() if listed else manifests, variables, target_environment, problems)
     documents = _documents(assembly := Assembly(files, problems), manifests)
@@ -164,6 +164,7 @@ def load(
     problems.raise_errors()
     if app is None:
         raise ManifestError([])
+    partial = unread_override(manifests, target_environment, app, context) or partial
     return Loaded(
         app,
         problems.of(Severity.WARNING),
