@@ -218,6 +218,9 @@ def notes_on_data_elsewhere(state: State, app: AppKey, spec: AppSpec) -> tuple[s
         return ()
     found: dict[tuple[str, NodeName], list[str]] = {}
     volumes = {one.name for one in spec.volumes if not (one.external or one.outside_name)}
+    own = f"{app.environment}.{app.app}."
+    kept = (full for node in state.nodes.values() for full in node.facts.volumes)
+    volumes -= {full.removeprefix(own) for full in kept if full.startswith(own)}
     for node in state.nodes.values():
         for full in node.facts.volumes:
             environment, _, rest = full.partition(".")

@@ -1,7 +1,8 @@
 """Certificates in secrets that are for other names than their hosts, or lack their chain.
 
 A secret applies to all paths of its host at once. A CDN may expect another name, so that is only a
-warning, unless it would take a public certificate from the site of another app.
+warning, unless it would take a public certificate from the site of another app. The same holds for
+one that has expired or is self-signed.
 
 This runs on the event loop, so it reads no private keys.
 """
@@ -9,7 +10,7 @@ This runs on the event loop, so it reads no private keys.
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 
-from controlplane.routing.host_certificates import certificate_of
+from controlplane.routing.host_certificates import certificate_of, wildcard_of
 from controlplane.state import claims, externals, releases
 from controlplane.state.commands import SetSecret
 from controlplane.state.tables import State
@@ -34,6 +35,7 @@ def notes_on_other_names(state: State, app: AppKey) -> tuple[str, ...]:
     uses = _uses(now.spec, contents)
     notes = [f"{_words(*one)}. Name another secret with `tls`" for one in _uncovered(uses)]
     notes += map(_words_of_chain, _incomplete(uses))
+    notes += _notes_on_borrowed(state, app, now.spec)
     return tuple(f"warning: {note}" for note in notes)
 
 
@@ -58,29 +60,52 @@ def warnings_of_other_names(state: State, command: SetSecret) -> Iterator[str]:
 
 
 def check_other_sites(state: State, app: AppKey, spec: AppSpec, contents: Contents) -> None:
-    """Raises Conflict if a secret for other names would replace a public certificate of a host at
-    which another app has a shorter path. That app can still choose such a secret."""
-    for secret, host in _uncovered(_uses(spec, contents)):
-        keys = [key for key in state.hosted.get(host, ()) if key.owner != app]
-        others = _with_tls(host, {key: state.services[key].spec.ingress for key in keys})
-        if not others:
+    """Raises Conflict if a secret that browsers reject would replace a public certificate of a host
+    at which another app has a shorter path. That app can still choose such a secret."""
+    own = {ServiceKey(*app, one.name): one.ingress for one in spec.services}
+    for secret, host, _ in _uses(spec, contents):
+        others, above = _of_others(state, app, host), _of_others(state, app, wildcard_of(host))
+        if not (others or above) or not (flaw := _flaw(state, contents[secret], host)):
             continue
-        mine = _with_tls(host, {ServiceKey(*app, one.name): one.ingress for one in spec.services})
-        rules = sorted(others + mine, key=lambda each: (len(each[1].path.rstrip("/")), each[0]))
+        rules = others + _with_tls(host, own)
+        rules.sort(key=lambda each: (len(each[1].path.rstrip("/")), each[0]))
         owner, site = rules[0]
-        named = (each for each in rules if each[1].tls != TLS_AUTO)
-        user, shown = min(named, key=lambda each: (len(each[1].path), each[0]))  # as in routes
+        if site.path.strip("/"):  # the other paths belong to the `*` host
+            owner, site = min(above, key=lambda each: len(each[1].path), default=rules[0])
+        user, shown = _first_named(rules)
         is_shown = user.owner == app and shown.tls == secret
-        if is_shown and owner.owner != app and _has_public_certificate(state, site):
+        if is_shown and owner.owner != app and _has_public_certificate(state, host, site):
             name = claims.words(owner, app)
             raise Conflict(
-                f"the certificate in the secret {secret} of {app.app} is not for {host}, and would "
+                f"the certificate in the secret {secret} of {app.app} {flaw}, and would "
                 f"replace the public one of the whole host, also for {name}",
                 remedy=(
-                    f"use a certificate for {host}, or leave out `tls`. If a CDN expects this one, "
-                    f"first name it in `tls` of {name}"
+                    f"use a public certificate for {host}, or leave out `tls`. If a CDN expects "
+                    f"this one, first name it for {host} in `tls` of {name}"
                 ),
             )
+
+
+def _flaw(state: State, content: bytes, host: str) -> str:
+    """Why browsers reject a certificate for the host; empty if they may accept it."""
+    trust = pem.trust(content)
+    with suppress(InvalidInput):
+        if not pem.read_certificate(content).covers(host):
+            return f"is not for {host}"
+    if trust == pem.NO_TRUST:
+        return f"for {host} has no public issuer"
+    return f"for {host} has expired" if trust.until < state.latest else ""
+
+
+def _first_named(rules: _Rules) -> tuple[ServiceKey, Ingress]:
+    """The rule whose secret nodes show, as in routes. There must be one with a secret."""
+    named = (each for each in rules if each[1].tls != TLS_AUTO)
+    return min(named, key=lambda each: (len(each[1].path), each[0]))
+
+
+def _of_others(state: State, app: AppKey, host: str) -> _Rules:
+    keys = [key for key in state.hosted.get(host, ()) if key.owner != app]
+    return _with_tls(host, {key: state.services[key].spec.ingress for key in keys})
 
 
 def _with_tls(host: str, rules: Mapping[ServiceKey, tuple[Ingress, ...]]) -> _Rules:
@@ -89,10 +114,29 @@ def _with_tls(host: str, rules: Mapping[ServiceKey, tuple[Ingress, ...]]) -> _Ru
     ]
 
 
-def _has_public_certificate(state: State, site: Ingress) -> bool:
-    """Whether browsers may trust what nodes show now for a rule with `tls: auto`."""
-    content = state.blobs.get(certificate_of(state, None, site), b"")
-    return pem.trust(content) != pem.NO_TRUST and pem.read_certificate(content).covers(site.host)
+def _has_public_certificate(state: State, host: str, site: Ingress) -> bool:
+    """Whether browsers may trust what nodes show now for the host, whose shortest path is that of
+    the rule *site*. A secret of that rule itself stays."""
+    if site.host == host and site.tls != TLS_AUTO:
+        return False
+    digests = (certificate_of(state, None, Ingress(host=one)) for one in (host, site.host))
+    return not _flaw(state, state.blobs.get(next(filter(None, digests), ""), b""), host)
+
+
+def _notes_on_borrowed(state: State, app: AppKey, spec: AppSpec) -> Iterator[str]:
+    """Hosts of the app that show a rejected secret of another environment."""
+    own = {ServiceKey(*app, one.name): one.ingress for one in spec.services}
+    for host in dict.fromkeys(one.host for each in spec.services for one in each.ingress):
+        others = _of_others(state, app, host)
+        if all(one.tls == TLS_AUTO for _, one in others) or not (mine := _with_tls(host, own)):
+            continue
+        user, shown = _first_named(others + mine)
+        content = state.blobs.get(certificate_of(state, None, Ingress(host=host)), b"")
+        if user.environment != app.environment and (flaw := _flaw(state, content, host)):
+            yield (
+                f"nodes show the secret {shown.tls} of {claims.words(user, app)}, whose "
+                f"certificate {flaw}. Remove its `tls` there, or name a secret here"
+            )
 
 
 def _uses(spec: AppSpec, contents: Contents) -> _Uses:

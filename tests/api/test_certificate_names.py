@@ -12,6 +12,7 @@ from orb import pem
 from orb.clock import SystemClock
 from orb.contents import SecretSpec, digest_of
 from orb.errors import Conflict
+from orb.ids import Millis
 from orb.traffic import TLS_AUTO, TLS_OFF, Ingress
 from orb.v1 import control_pb2 as pb
 from orb.v1 import types_pb2
@@ -36,17 +37,18 @@ REFUSAL = (
 )
 
 
-def a_request(app, rule, content=PAIR):
+def a_request(app, rule, content=PAIR, environment=""):
     """Without a *content*, the secret is a stored one."""
     secret = SecretSpec(name="cert", digest=digest_of(content) if content else "")
     spec = replace(shop(rule, secrets=(replace(secret, external=not content),)), name=app)
     contents = [content] if content else []
-    return pb.ApplyRequest(spec=to_message(spec, types_pb2.AppSpec), contents=contents)
+    message = to_message(spec, types_pb2.AppSpec)
+    return pb.ApplyRequest(spec=message, contents=contents, environment=environment)
 
 
-async def warnings(server, app, rule, content=PAIR):
+async def warnings(server, app, rule, content=PAIR, environment=""):
     """Those of the plan, and those of the release."""
-    request = a_request(app, rule, content)
+    request = a_request(app, rule, content, environment)
     plan = (await Plans(server).plan(pb.PlanRequest(apply=request))).plan
     reply = await Changes(server, server, SystemClock()).apply(request, "ann", "")
     return [[line for line in one.changes if line.startswith("warning")] for one in (plan, reply)]
@@ -162,3 +164,43 @@ async def test_a_secret_that_nodes_do_not_show_is_not_refused():
     server = await a_site()
     await warnings(server, "alpha", replace(BETA, path="/alpha"), PUBLIC)
     assert await warnings(server, "beta", replace(BETA, path="/beta/")) == [[WARNING]] * 2
+
+
+LONG_AGO = Millis(NOW - 800 * 86_400_000)
+ISSUER = pem.issue(pem.new_authority(LONG_AGO)[0], "ca.example.org", LONG_AGO)[0]
+EXPIRED = pem.issue(ISSUER, OTHER, LONG_AGO)[0]
+
+
+@pytest.mark.parametrize("is_wildcard", [False, True])
+@pytest.mark.parametrize(
+    ("content", "flaw"),
+    [
+        (PRIVATE, f"for {OTHER} has no public issuer"),
+        (EXPIRED, f"for {OTHER} has expired"),
+        (PAIR, f"is not for {OTHER}"),
+    ],
+    ids=["private", "expired", "other names"],
+)
+async def test_no_certificate_that_browsers_reject_replaces_a_public_one(
+    content, flaw, is_wildcard
+):
+    server = Server(Real(nodes=1)) if is_wildcard else await a_site()
+    if is_wildcard:
+        rule = Ingress(host="*.example.com", port=80, tls="cert")
+        await warnings(server, "shop", rule, pem.issue(PUBLIC, rule.host, NOW)[0])
+    with pytest.raises(Conflict) as refused:
+        await warnings(server, "beta", BETA, content)
+    assert refused.value.message == REFUSAL.replace(f"is not for {OTHER}", flaw)
+    whole = replace(BETA, path="/") if is_wildcard else BETA
+    assert await warnings(server, "beta", whole, PRIVATE if is_wildcard else PUBLIC) == [[], []]
+
+
+async def test_a_site_that_gives_up_its_secret_is_told_of_that_of_another_environment():
+    server = await a_site(replace(SITE, tls="cert"), None)
+    await warnings(server, "beta", BETA, EXPIRED, "staging")
+    told = (
+        "warning: nodes show the secret cert of beta.web in staging, whose certificate for "
+        f"{OTHER} has expired. Remove its `tls` there, or name a secret here"
+    )
+    assert await warnings(server, "shop", SITE) == [[told]] * 2
+    await warnings(server, "beta", replace(BETA, sticky=True), EXPIRED, "staging")

@@ -180,6 +180,10 @@ def test_an_app_that_moves_to_another_environment_is_told_where_its_data_is() ->
         "has its own volumes"
         for environment in ("default", "test")
     )
+    own = a_node("n2")
+    facts = replace(own.facts, volumes=("prod.shop.data",))
+    restored = a_state_with(*state.nodes.values(), replace(own, facts=facts))
+    assert notes_on_data_elsewhere(restored, prod, spec) == (), "it finds its own"
     state.apps[shop] = state.apps[AppKey("test", "shop")] = App(key=shop, release=1, created_at=NOW)
     assert notes_on_data_elsewhere(state, prod, spec) == (), "that app still uses it"
 
