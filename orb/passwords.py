@@ -4,7 +4,9 @@ import re
 from typing import Final
 
 _SECRET_NAME: Final = re.compile(
-    r"pass(w(or)?d|phrase)|pgpass|masterauth|secret|credential|(^|_)(pass|pwd|pw|token|jwt|auth|(api|private|access)?_?key|salt)(_|$)",
+    r"pass(w(or)?d|phrase)|pgpass|masterauth|secret|credential|erlang_cookie"
+    r"|(^|[_.-])(pass|pwd|pw|token|jwt|auth|(api|private|access)?_?key|salt)([_.-]|$)"
+    r"|(db|smtp|mail|admin|root|user)pass$|auth(token|key)$",
     re.IGNORECASE,
 )
 _INNER_WORD: Final = re.compile(r"(?<=[a-z0-9])(?=[A-Z])")
@@ -33,6 +35,11 @@ _DENIED: Final = r"(?: server message:| authorization failed\b)"
 """How the error of a refused pull goes on after `may require authorization:`."""
 _DIGEST: Final = r"\d{1,5}/[\w./:-]*+@sha256:[0-9a-f]{64}"
 """The rest of the URL of an image, from its port on."""
+_LABEL: Final = (
+    r"((?<![\w.])(?:labels|annotations)\.\S{0,300}?"
+    r"(?:pass(?:w(?:or)?d|phrase)?|pwd|secret|token|credentials?|key|auth(?:\.users)?) )"
+)
+"""A label with a password among the changes of a release, before its old and new value."""
 _USER: Final = r" (?:-\w{0,9}[uU] ?|--(?:proxy-)?user[ =])"
 """The option of curl before `user:password`."""
 
@@ -56,6 +63,7 @@ _FORMS: Final = (
     *_after("mysql mariadb", r"(?:mysql|mariadb)", " -p"),
     *_after("redis-cli", r"redis-cli\b", " -a "),
     *_after("mongo cqlsh", r"(?:mongo(?:sh|dump|restore)?|cqlsh)\b", " -p "),
+    ("labels. annotations.", rf"(?i){_LABEL}(?!(?:added|removed|changed)\b)(?:[^;\n]|;(?! ))+"),
     ("sshpass", rf"(\bsshpass -p ?){_VALUE}"),
     ("key", rf"(?i)(\b(?:x-api-key: ?|(?:account|sharedaccess)key=)){_VALUE}"),
     *_after("sqlcmd", r"sqlcmd\b", " -P ?"),

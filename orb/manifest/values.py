@@ -264,7 +264,9 @@ class Values:
             self.problems.error(node.place, f"{what} cannot be split into words: {error}")
             return None
         if rest:
-            message = f"{what} ends before {excerpt(rest)}, as in Compose: no shell reads it"
+            is_in_word = not text.removesuffix(rest)[-1:].isspace()  # it may be a password
+            shown = excerpt(rest[0] if is_in_word else rest)
+            message = f"{what} ends before {shown}, as in Compose: no shell reads it"
             self.problems.warn(node.place, message, "Write `sh -c '…'` around it to have one.")
         return found
 

@@ -53,3 +53,9 @@ def test_what_is_left_out_of_a_command_is_said(tmp_path: Path) -> None:
             "no shell reads it\n  Write `sh -c '…'` around it to have one."
         )
     ]
+
+
+def test_the_rest_of_a_cut_word_is_not_repeated(tmp_path) -> None:
+    """It may be that of a password."""
+    [warning] = warnings_of(tmp_path, "services: {db: {image: i, command: run --pw k7&rest}}")
+    assert "`command` ends before '&', as in Compose" in warning

@@ -10,7 +10,7 @@ from controlplane.state.commands import Entry
 from controlplane.state.own_commands import Happened
 from controlplane.state.tables import State
 from orb.container import Hook
-from orb.passwords import discreet
+from orb.passwords import discreet, hidden
 from orb.spec import AppSpec, ContainerSpec, ServiceSpec, TaskSpec
 from tests.factories import NOW
 
@@ -160,3 +160,28 @@ def test_a_separator_before_a_password_does_not_show_it(form: str) -> None:
 )
 def test_scripts_are_told_from_values(words: tuple[str, ...], shown: str) -> None:
     assert discreet(change(3, command=words)) == f"web: command (none) -> {shown}"
+
+
+@pytest.mark.parametrize(
+    ("line", "expected"),
+    [
+        ("web: labels.home.password a;b -> c d", "web: labels.home.password ***"),
+        (
+            "web: annotations.api_key a -> b; replicas 1 -> 2",
+            "web: annotations.api_key ***; replicas 1 -> 2",
+        ),
+        ("web: labels.t.basicauth.users a:x -> a:y", "web: labels.t.basicauth.users ***"),
+        ("web: labels.app.token added", None),
+        ("web: labels.routers.keycloak.rule a -> b", None),
+        ("node.labels.key == a", None),
+    ],
+)
+def test_a_changed_label_does_not_show_a_password(line: str, expected: str | None) -> None:
+    assert discreet(line) == (expected or line)
+
+
+@pytest.mark.parametrize(
+    "name", ["DBPASS", "NGROK_AUTHTOKEN", "TS_AUTHKEY", "RABBITMQ_ERLANG_COOKIE", "mail.pass"]
+)
+def test_so_named_variables_are_hidden(name: str) -> None:
+    assert (hidden(name, "x"), hidden("BYPASS", "x")) == ("***", "x")
