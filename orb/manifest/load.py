@@ -160,7 +160,7 @@ def load(
     context = _context(assembly, folder, variables, target_environment, here=here)
     wanted = profiles or _listed_profiles(variables)
     app = _checked(read_app(name, root, wanted, context), context) if documents else None
-    suggested = {} if app is None else note_proxied(app, context)
+    suggested = {} if app is None else note_proxied(app, root, context)
     problems.raise_errors()
     if app is None:
         raise ManifestError([])

@@ -1,7 +1,7 @@
 """Reports labels for other proxies, and suggests an equivalent `x-orb.ingress`."""
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from orb.colocation import service_in
@@ -9,7 +9,9 @@ from orb.images import repository_of
 from orb.manifest.context import Context
 from orb.manifest.diagnostics import Place, excerpt
 from orb.manifest.emit import quoted
+from orb.manifest.nodes import Node
 from orb.manifest.proxy_labels import Proxied, Site, proxied
+from orb.manifest.proxy_variables import as_written
 from orb.manifest.x_orb import ascii_host
 from orb.spec import AppSpec, ServiceSpec
 from orb.traffic import Ingress
@@ -33,6 +35,8 @@ class Suggestion:
     ingress: tuple[Ingress, ...]
     unclear: tuple[str, ...] = ()
     """The rules that *ingress* does not replace."""
+    variables: Mapping[str, str] = field(default_factory=dict)
+    """The host names, paths and ports that come from variables, with their text in the file."""
 
     @property
     def lacking(self) -> tuple[str, ...]:
@@ -42,16 +46,17 @@ class Suggestion:
     @property
     def in_one_line(self) -> str:
         """The suggestion for a service in braces."""
-        return f"x-orb: {{ingress: [{', '.join(map(written, self.ingress))}]}}"
+        rules = ", ".join(written(one, self.variables) for one in self.ingress)
+        return f"x-orb: {{ingress: [{rules}]}}"
 
     @property
     def lines(self) -> tuple[str, ...]:
         """The suggestion as lines of the manifest, inside the service."""
-        rules = (f"    - {written(one)}" for one in self.ingress)
+        rules = (f"    - {written(one, self.variables)}" for one in self.ingress)
         return (*self.lacking, "x-orb:", "  ingress:", *rules)
 
 
-def note_proxied(app: AppSpec, context: Context) -> Mapping[str, Suggestion]:
+def note_proxied(app: AppSpec, root: Node, context: Context) -> Mapping[str, Suggestion]:
     """Report labels that Orb does not read; return the suggested replacements by service."""
     everybodys = {name: value for one in app.services for name, value in _labels(one).items()}
     own = next(filter(_is_proxy, app.services), None)
@@ -74,7 +79,12 @@ def note_proxied(app: AppSpec, context: Context) -> Mapping[str, Suggestion]:
         context.problems.warn(place, *_message(said, ingress, own, leader))
         first = None if leader else _first_key(service, context)
         if ingress and first is not None and own is None and not said.guards:
-            found[service.name] = Suggestion(first, place, ingress, said.unclear)
+            values = [one for site in said.sites for one in (site.host, site.path, str(site.port))]
+            known = as_written({*values} - {"/", "0"}, service.name, root, context)
+            if known is not None:
+                hosts = (one.host for one in said.sites if one.host in known)
+                known |= {ascii_host(host): known[host] for host in hosts}
+                found[service.name] = Suggestion(first, place, ingress, said.unclear, known)
     return found
 
 
@@ -89,11 +99,13 @@ def with_suggested(app: AppSpec, found: Mapping[str, Suggestion]) -> AppSpec:
     return replace(app, services=services)
 
 
-def written(ingress: Ingress) -> str:
-    """One rule of `ingress` in one line."""
-    parts = [f"host: {quoted(ingress.host)}"]
-    parts += [f"path: {quoted(ingress.path)}"] if ingress.path != "/" else []
-    parts += [f"port: {ingress.port}"] if ingress.port else []
+def written(ingress: Ingress, variables: Mapping[str, str] | None = None) -> str:
+    """One rule of `ingress` in one line, with the texts of *variables* for their values."""
+    texts = {value: quoted(text) for value, text in (variables or {}).items()}
+    host, path, port = ingress.host, ingress.path, str(ingress.port)
+    parts = [f"host: {texts.get(host, quoted(host))}"]
+    parts += [f"path: {texts.get(path, quoted(path))}"] if path != "/" else []
+    parts += [f"port: {texts.get(port, port)}"] if ingress.port else []
     parts += ["sticky: true"] if ingress.sticky else []
     parts += ["strip: true"] if ingress.strip else []
     return f"{{{', '.join(parts)}}}"

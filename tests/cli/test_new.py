@@ -336,3 +336,35 @@ def test_the_override_does_not_belong_to_a_file_of_another_name(folder: Path) ->
         (folder / name).write_text("services: {web: {image: i}}")
     result = orbctl("--from", "compose.prod.yml")
     assert (result.exit_code, result.stderr.splitlines()[1:]) == (0, [])
+
+
+@pytest.mark.parametrize(
+    ("labels", "expected"),
+    [
+        (["traefik.http.routers.w.rule=Host(`${DOMAIN}`)"], [("b.example", "/", 80)]),
+        (["traefik.http.routers.w.rule=Host(`w.$DOMAIN`)"], [("w.b.example", "/", 80)]),
+        (["traefik.http.routers.w.rule=Host(`${LATER:-a.example}`)"], [("c.example", "/", 80)]),
+        (["traefik.http.routers.w.rule=Host(`a.example`)"], [("a.example", "/", 80)]),
+        (
+            ["traefik.http.routers.w.rule=Host(`${DOMAIN}`) && PathPrefix(`/api`)"],
+            [("b.example", "/api", 80)],
+        ),
+        (
+            ["traefik.http.routers.w.rule=Host(`a.example`) && PathPrefix(`/${PART}`)"],
+            [("a.example", "/two", 80)],
+        ),
+        (
+            ["caddy=https://${DOMAIN}", "caddy.reverse_proxy={{upstreams ${PORT}}}"],
+            [("b.example", "/", 82)],
+        ),
+        (["traefik.http.routers.w.rule=${RULE}"], []),
+    ],
+)
+def test_an_ingress_follows_the_variables_of_its_labels(folder: Path, labels, expected) -> None:
+    (folder / ".env").write_text("DOMAIN=a.example\nPART=one\nPORT=81\nRULE='Host(`a.example`)'\n")
+    labels = [*labels, "traefik.http.services.w.loadbalancer.server.port=80"][:2]
+    items = "".join(f"      - {one}\n" for one in labels)
+    hosts_after_import(folder, f"services:\n  w:\n    image: i\n    labels:\n{items}")
+    other = {"DOMAIN": "b.example", "LATER": "c.example", "PART": "two", "PORT": "82"}
+    [service] = load([folder / "orb.yaml"], environment=other).app.services
+    assert [(one.host, one.path, one.port) for one in service.ingress] == expected

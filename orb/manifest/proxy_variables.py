@@ -1,0 +1,61 @@
+"""Finds the variables in labels for other proxies, so that a suggested `ingress` follows them too.
+With their present values, it would give all environments the same host name."""
+
+import re
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from orb.errors import InvalidInput
+from orb.manifest.context import Context
+from orb.manifest.interpolate import Substitution
+from orb.manifest.nodes import MapNode, Node, Scalar, pairs
+
+_OF_PROXIES: Final = ("traefik.", "caddy", "VIRTUAL_")
+_VARIABLE: Final = r"\$\{[^{}]*\}|\$\w+"
+_WORD: Final = re.compile(rf"(?:[\w.*-]|{_VARIABLE})+")
+_PATH: Final = re.compile(rf"(?:[\w./-]|{_VARIABLE})+")
+
+
+def as_written(
+    values: Iterable[str], service: str, root: Node, context: Context
+) -> dict[str, str] | None:
+    """Those of the host names, paths and ports that come from variables, each with its text in the
+    file. None if such a text cannot be found, as if one variable has the whole rule."""
+    texts = [one for one in _texts(root, service) if context.named.get(one.place)]
+    found: dict[str, str] = {}
+    for value in values:
+        for text in (one for one in texts if value.lower() in one.text.lower()):
+            line = _line(text, context)
+            if word := next(_words_for(value, line, text, context), ""):
+                found[value] = word
+            elif value.lower() not in re.sub(_VARIABLE, " ", line).lower():
+                return None
+    return found
+
+
+def _texts(root: Node, service: str) -> Iterator[Scalar]:
+    for keys in (("labels",), ("deploy", "labels"), ("environment",)):
+        node: Node | None = root
+        for key in ("services", service, *keys):
+            entry = node.entries.get(key) if isinstance(node, MapNode) else None
+            node = None if entry is None else entry.node
+        for name, _, value in () if node is None else pairs(node):
+            if name.startswith(_OF_PROXIES) and isinstance(value, Scalar):
+                yield value
+
+
+def _line(text: Scalar, context: Context) -> str:
+    """The line of the file from the start of the value on."""
+    place = text.place
+    lines = (context.files.read(Path(place.file)) or "").splitlines()
+    return "".join(lines[place.line - 1 : place.line])[place.column - 1 :]
+
+
+def _words_for(value: str, line: str, text: Scalar, context: Context) -> Iterator[str]:
+    for word in (_PATH if value.startswith("/") else _WORD).findall(line):
+        with suppress(InvalidInput):
+            filled = Substitution(context.variables).text(word, text.place)
+            if "$" in word and filled.lower() == value.lower():
+                yield word
