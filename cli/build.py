@@ -19,6 +19,7 @@ from cli import engine
 from cli.docker_contexts import program_options
 from cli.image_choice import normal_name
 from cli.image_exclusions import check_links, exclude_clusters
+from cli.keys_in_images import exclude_keys
 from cli.plans_in_images import exclude_plans
 from cli.queries import Failed
 from cli.screen import note
@@ -319,6 +320,7 @@ def keep_keys_out(build: BuildSpec, builder: Builder) -> None:
     for folder, dockerfile in (main, *((one, None) for one in build.additional_contexts.values())):
         if folder.startswith("/"):
             exclude_clusters(Path(folder), build.dockerfile)
+            exclude_keys(Path(folder), build.dockerfile)
             exclude_plans(Path(folder), build.dockerfile)
             if builder is not Builder.OLD:
                 check_links(Path(folder), dockerfile)

@@ -35,8 +35,11 @@ def authority_in(directory: Path, cluster: str, *, renew: bool = False) -> tuple
         authority = Authority.load(folder)
     except NotFound:
         _refuse_other(directory, renew=renew)
+        is_own = not (directory.is_dir() and any(directory.iterdir()))
         authority = Authority.create(cluster)
         authority.save(folder)
+        if is_own:  # it is often made inside a project
+            (directory / ".gitignore").write_text("*\n", encoding="utf-8")
         return authority, "new"
     begins_later = validity(folder / "ca.pem")[0].timestamp() * 1000 > _now()
     if not renew or not (authority.ends_too_soon or begins_later):

@@ -3,7 +3,7 @@
 import os
 import stat
 from collections.abc import Iterator, Mapping
-from itertools import islice
+from itertools import filterfalse, islice
 from pathlib import Path
 from typing import Final
 
@@ -184,11 +184,24 @@ def _counted(grants: list[Grant]) -> str:
 
 
 def _entries(path: Path) -> Iterator[Path]:
-    """The files and folders below *path*. Local clusters are not read: they can be large."""
+    """The files and folders below *path*, without Orb's own: they can be large, and have keys."""
     for folder, folders, files in os.walk(path):
-        if LOCAL_CLUSTERS in folders:
-            folders.remove(LOCAL_CLUSTERS)
-        yield from (Path(folder, name) for name in (*folders, *files))
+        folders[:] = (name for name in folders if not _has_cluster_keys(Path(folder, name)))
+        yield from (Path(folder, name) for name in folders)
+        yield from filterfalse(_is_saved_plan, (Path(folder, name) for name in files))
+
+
+def _has_cluster_keys(folder: Path) -> bool:
+    """Whether it has local clusters, or is a folder of `orbctl init`."""
+    has_all = all(os.path.lexists(folder / name) for name in ("ca/ca-key.pem", "users"))
+    return has_all or folder.name in {LOCAL_CLUSTERS, "orb-certs"}
+
+
+def _is_saved_plan(path: Path) -> bool:
+    if path.suffix != ".plan" or not path.is_file():
+        return False
+    with path.open("rb") as file:
+        return b'"kind": "orb-plan"' in file.read(200)
 
 
 def _small_files(path: Path) -> list[Path]:

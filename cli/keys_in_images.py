@@ -1,0 +1,41 @@
+"""Keeps the keys that `orbctl init` has made out of images: they give control of the cluster."""
+
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from posixpath import realpath
+
+from cli.contexts import all_contexts
+from cli.image_exclusions import IGNORE_FILE, exclude_file
+from orb.certificate_files import owner_of
+from orb.errors import OrbError
+
+
+def exclude_keys(context: Path, dockerfile: str = "") -> None:
+    """Add the keys in the folder *context* to its ignore files, except for a folder that an
+    exception there names: an image for a pipeline may need one. Raises Failed."""
+    root = context.resolve()
+    wanted: list[str] = []
+    with suppress(OSError):
+        lines = (root / IGNORE_FILE).read_bytes().decode(errors="replace").splitlines()
+        wanted = [line[1:].strip().strip("/") for line in lines if line.startswith("!")]
+    for keys in dict.fromkeys(each.relative_to(root) for each in _keys_in(root)):
+        owner = keys.parent.parent if keys.parent.name == "*" else keys.parent
+        if not any(Path(one).is_relative_to(owner) and one for one in wanted):
+            exclude_file(root, dockerfile, keys, "the keys of your cluster")
+
+
+def _keys_in(root: Path) -> Iterator[Path]:
+    """Patterns for those at its top, one level down, and beside the certificate of a context."""
+    used = (Path(realpath(each.certificates)) for each in all_contexts())
+    inside = [one for one in used if one.is_relative_to(root)]
+    folders = [root, *(one.parent.parent for one in inside if one.parent.name == "users")]
+    with suppress(OSError):  # then the builder cannot read it either
+        folders += sorted(one.parent for one in root.glob("*/users"))
+    for folder in (one for one in dict.fromkeys(folders) if one.is_relative_to(root)):
+        with suppress(OSError, OrbError):
+            users = sorted(folder.glob("users/*/cert.pem"))
+            if any(owner_of(one) == f"user:{one.parent.name}" for one in users):
+                names = ("ca/ca-key.pem", *(f"{k}s/*/key.pem" for k in ("server", "node", "user")))
+                yield from (folder / name for name in names if any(folder.glob(name)))
+    yield from (one / "key.pem" for one in inside if one.parent.name != "users")
