@@ -130,6 +130,8 @@ def _notes_on_borrowed(state: State, app: AppKey, spec: AppSpec) -> Iterator[str
         others = _of_others(state, app, host)
         if all(one.tls == TLS_AUTO for _, one in others) or not (mine := _with_tls(host, own)):
             continue
+        if min(len(one.path) for _, one in others) < min(len(one.path) for _, one in mine):
+            continue  # the site is that of the other app
         user, shown = _first_named(others + mine)
         content = state.blobs.get(certificate_of(state, None, Ingress(host=host)), b"")
         if user.environment != app.environment and (flaw := _flaw(state, content, host)):

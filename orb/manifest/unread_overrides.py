@@ -41,4 +41,7 @@ def _services(path: Path) -> set[str]:
     silent = Problems()
     documents = Assembly(Files(silent), silent).documents([path])
     sections = (entry.node for one in documents if (entry := one.entries.get("services")))
-    return {name for one in sections if isinstance(one, MapNode) for name in one.entries}
+    entries = (each for one in sections if isinstance(one, MapNode) for each in one.entries.items())
+    return {
+        name for name, entry in entries if isinstance(entry.node, MapNode) and entry.node.entries
+    }

@@ -66,7 +66,9 @@ def _warn_of_usual_values(files: Node, used: Mapping[str, str], context: Context
         context.problems.warn(
             files.place,
             f"`env_file` gives {excerpt(', '.join(stale))} the values of .env, not of {own.name}",
-            f"List {own.name} after it in `env_file`, in the override file of this environment.",
+            f"Move {own.name} after it."
+            if own in paths
+            else f"Add {own.name} to `env_file` in the override file of this environment.",
         )
 
 

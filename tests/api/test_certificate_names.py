@@ -12,7 +12,7 @@ from orb import pem
 from orb.clock import SystemClock
 from orb.contents import SecretSpec, digest_of
 from orb.errors import Conflict
-from orb.ids import Millis
+from orb.ids import AppKey, Millis
 from orb.traffic import TLS_AUTO, TLS_OFF, Ingress
 from orb.v1 import control_pb2 as pb
 from orb.v1 import types_pb2
@@ -204,3 +204,10 @@ async def test_a_site_that_gives_up_its_secret_is_told_of_that_of_another_enviro
     )
     assert await warnings(server, "shop", SITE) == [[told]] * 2
     await warnings(server, "beta", replace(BETA, sticky=True), EXPIRED, "staging")
+
+
+async def test_a_path_is_not_told_to_change_the_secret_of_the_site():
+    server = Server(Real(nodes=1))
+    await warnings(server, "shop", replace(SITE, tls="cert"), PRIVATE)
+    await warnings(server, "beta", replace(SITE, path="/b"), PAIR, "staging")
+    assert notes_on_other_names(server.toy.state, AppKey("staging", "beta")) == ()

@@ -164,6 +164,15 @@ def test_a_database_at_zero_keeps_its_volume_and_returns_to_it():
     check_overlaps(toy.state, SHOP, spec)
 
 
+def test_an_app_that_has_handed_its_volume_over_does_not_return_to_it():
+    spec, new = an_app_spec(db(external("a"))), SHOP._replace(app="new")
+    toy = after(db(external("a")), db(external("a"), replicas=0))
+    check_overlaps(toy.state, new, replace(spec, name="new"))
+    toy.do(ApplyApp(environment="default", spec=replace(spec, name="new")))
+    with pytest.raises(Conflict):
+        check_overlaps(toy.state, SHOP, spec, only_volumes=True)
+
+
 def test_a_volume_is_free_only_once_no_rollback_can_return_to_it():
     toy, spec = after(db(external("old"))), an_app_spec(db(external("old")))
     toy.apply_app(db(external("new")))
@@ -232,6 +241,13 @@ def test_the_name_of_a_database_or_user_is_no_call(tmp_path):
     app = calling("none", "cloud")
     app["services"]["web"]["environment"] = {"POSTGRES_DB": "cloud", "DB_USER": "cloud"}
     assert in_staging(tmp_path, app, app)[0] == WARNED
+
+
+@pytest.mark.parametrize("variable", [{"POSTGRES_DB_HOST": "pg"}, {"APP_DATABASE": "pg://u@pg/x"}])
+def test_but_its_host_is(tmp_path, variable):
+    app = calling("none", "pg")
+    app["services"]["web"]["environment"] = variable
+    assert in_staging(tmp_path, app, app)[0] == REFUSED
 
 
 def serving(**rules):

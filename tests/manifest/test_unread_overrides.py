@@ -30,6 +30,8 @@ def test_it_gets_a_warning(tmp_path, monkeypatch, files, text, environment, expe
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(text.encode())))
     Path("rendered.yaml").write_text(text)
-    Path("compose.prod.yaml").write_text("services: {web: {scale: 2}, backup: {image: i}}")
+    Path("compose.prod.yaml").write_text(
+        "services: {web: {scale: 2}, backup: {image: i}, mail: !reset null, debug: !reset {}}"
+    )
     found = load([*map(Path, files)], environment={}, target_environment=environment)
     assert ([one.message for one in found.warnings], found.why_partial) == expected

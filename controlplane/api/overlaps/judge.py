@@ -35,11 +35,12 @@ def _new(
 ) -> Iterator[Overlap]:
     nodes, now, then = Suitability(state.nodes), as_it_runs(state, app), Side(app, spec.services)
     writers = with_common_volumes(then)
-    is_hosted = any(one.ingress for one in spec.services)
+    hosts = {rule.host for one in spec.services for rule in one.ingress}
+    neighbours = {key.owner for host in hosts for key in state.hosted.get(host, ())}
     is_on_shared = any(map(shared_networks, spec.services))
     for key in sorted(state.apps.keys() - {app}):
         yield from shared_volumes(state, nodes, writers, key)
-        if is_hosted and key.environment != app.environment and not only_volumes:
+        if key in neighbours and key.environment != app.environment and not only_volumes:
             yield from shared_hosts(now, then, as_it_runs(state, key))
         if is_on_shared and not only_volumes:
             yield from crossing_names(nodes, now, then, as_it_runs(state, key))

@@ -14,7 +14,7 @@ from controlplane.state.written_volumes import may_share_node
 from orb.mentions import mentioned
 from orb.spec import ServiceSpec
 
-_NO_HOST: Final = re.compile("POSTGRES_DB|_DATABASE$|(DB|USER)_?NAME$|USER$|PASS(WORD)?$")
+_NO_HOST: Final = re.compile("POSTGRES_DB$|_DATABASE$|(DB|USER)_?NAME$|USER$|PASS(WORD)?$")
 """Variables whose value is often the name of the app, but no host."""
 _APART: Final = "`constraints` that keep them on separate nodes"
 

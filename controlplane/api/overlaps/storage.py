@@ -5,12 +5,14 @@ from posixpath import normpath
 from typing import NamedTuple
 
 from controlplane.api.overlaps.sides import Overlap, Side, named
+from controlplane.state import releases
 from controlplane.state.former_revisions import is_off
 from controlplane.state.suitability import Suitability
-from controlplane.state.tables import State
+from controlplane.state.tables import Service, State
 from controlplane.state.written_volumes import may_run, may_share_node
 from orb.data_folders import has_database
 from orb.ids import AppKey, ServiceKey
+from orb.lifecycle import ReleaseStatus
 from orb.spec import TaskSpec, VolumeSpec
 from orb.volumes import is_on_one_node
 
@@ -38,11 +40,13 @@ def shared_volumes(
     one environment share them on purpose, or hand them over: only a running database counts."""
     is_apart = other.environment != then.key.environment
     for service in then.services:
-        twin = state.services.get(ServiceKey(*other, service.name))
-        if twin is None or (is_off(twin.spec) and not is_apart):
+        twin, own = (
+            state.services.get(ServiceKey(*one, service.name)) for one in (other, then.key)
+        )
+        if twin is None or not (is_apart or _may_start(state, twin)):
             continue
-        theirs = [*_held(state, twin.key)]
-        before = [*_held(state, ServiceKey(*then.key, service.name))]
+        has_kept = own is not None and (is_apart or not is_off(own.spec))
+        theirs, before = [*_held(state, twin)], [*_held(state, own)] if own and has_kept else []
         had = {(use.place, is_refused) for use, is_refused in _meeting(nodes, before, theirs)}
         for use, is_refused in _meeting(nodes, [*_uses(service.task)], theirs):
             is_new = had.isdisjoint({(use.place, is_refused), (use.place, True)})
@@ -65,11 +69,17 @@ def _meeting(
                 yield use, use.is_database and volume.external == same.volume.external
 
 
-def _held(state: State, key: ServiceKey) -> Iterator[_Use]:
+def _may_start(state: State, service: Service) -> bool:
+    """Whether it has replicas, or a rollback may still give it some."""
+    release = releases.current(state, service.key.owner)
+    is_open = release is not None and release.status is ReleaseStatus.ROLLING
+    return is_open or not is_off(service.spec)
+
+
+def _held(state: State, service: Service) -> Iterator[_Use]:
     """Those of all versions that run or may return. Without replicas, it keeps those that it
     declares and has had on a node."""
-    if (service := state.services.get(key)) is None:
-        return
+    key = service.key
     if is_off(service.spec):
         tasks = (task for one in state.replicas_in(key) for task in state.tasks_in(one.key))
         had = {use.place for task in tasks if task.node for use in _uses(state.spec_of(task))}
