@@ -5,7 +5,14 @@ Only the leader keeps this data: agents repeat it to the next leader.
 
 from collections.abc import Callable, Iterable, Iterator
 
-from controlplane.reconcilers.unhealthy import fail_together, likely_causes, serves, to_end
+from controlplane.reconcilers.unhealthy import (
+    fail_together,
+    lacks_room,
+    likely_causes,
+    recovery_ms,
+    serves,
+    to_end,
+)
 from controlplane.state.own_commands import Happened
 from controlplane.state.tables import Service, State
 from orb.clock import JUMP_MS_MIN, Clock
@@ -21,6 +28,8 @@ class Unhealthy:
         """Tasks that their agents may end."""
         self._state, self._tell = state, tell
         self._since: dict[TaskId, Millis] = {}
+        self._full_at: dict[TaskId, Millis] = {}
+        """When failing tasks with data last had a full disk."""
         self._recovered: dict[TaskId, None] = {}
         """Tasks that recovered before they were ended, so their agents must keep them."""
         self._told: dict[ServiceKey, None] = {}
@@ -34,6 +43,7 @@ class Unhealthy:
         self._clock_offset_ms += jump_ms
         if abs(jump_ms) > JUMP_MS_MIN:
             self._since = {task: Millis(at + jump_ms) for task, at in self._since.items()}
+            self._full_at = {task: Millis(at + jump_ms) for task, at in self._full_at.items()}
         return now
 
     def heard(self, reports: Iterable[Report], now: Millis) -> None:
@@ -49,7 +59,7 @@ class Unhealthy:
 
     def clear(self) -> None:
         """Drop all data when this server no longer leads."""
-        for table in (self.to_end, self._since, self._recovered, self._told):
+        for table in (self.to_end, self._since, self._full_at, self._recovered, self._told):
             table.clear()
 
     def look(self, now: Millis) -> list[NodeName]:
@@ -63,14 +73,24 @@ class Unhealthy:
         # A time in the future is from before the clock was set back.
         self._since = {task: min(at, now) for task, at in self._since.items() if task in tasks}
         self.to_end = {task: None for task in self.to_end if task in self._since}
+        failing = self._with_room(now)
         for service in list(self._services()):
-            for task in to_end(self._state, service, self._since, now):
+            for task in to_end(self._state, service, failing, now):
                 if task.id not in self.to_end and task.node is not None:
                     self.to_end[task.id] = None
                     nodes[task.node] = None
             self._say(service)
         self._told = {key: None for key in self._told if key in self._state.services}
         return list(nodes)
+
+    def _with_room(self, now: Millis) -> dict[TaskId, Millis]:
+        """The failing tasks, without those that a full disk may have kept from saving data."""
+        state, before, self._full_at = self._state, self._full_at, {}
+        for task in (state.tasks[one] for one in self._since):
+            at = now if lacks_room(state, task) else before.get(task.id)
+            if at is not None and now - at < recovery_ms(state.spec_of(task)):
+                self._full_at[task.id] = at
+        return {task: at for task, at in self._since.items() if task not in self._full_at}
 
     def _services(self) -> Iterator[Service]:
         owners = (self._state.tasks[task].replica.owner for task in self._since)

@@ -12,6 +12,7 @@ from typing import Final
 from controlplane.reconcilers.replica_tasks import repeats_work
 from controlplane.state.finishing import is_meant_to_end
 from controlplane.state.former_revisions import earlier_spec, last_done
+from controlplane.state.homes import has_local_data
 from controlplane.state.last_tasks import (
     attempts,
     ended_by_itself,
@@ -28,6 +29,7 @@ from controlplane.state.tables import (
     State,
     Task,
 )
+from orb.data_folders import database_mounts
 from orb.ids import Millis, ServiceKey, TaskId
 from orb.lifecycle import NodeStatus, ReleaseStatus, TaskState
 from orb.spec import Condition, Healthcheck, MountKind, RestartCondition, TaskSpec
@@ -81,6 +83,21 @@ def to_end(
     began = min(since, proven[0].unready_since or since)  # a new leader hears of it only later
     if is_due and not _has_lost_a_replica(state, service, began, now):
         yield from () if down_dependencies(state, service) else proven[:1]
+
+
+def lacks_room(state: State, task: Task) -> bool:
+    """Whether the task has served, and its data is on a node with a full disk. It may have changes
+    that only its memory keeps, as Redis does, and its successor could not start."""
+    node = None if task.node is None else state.nodes.get(task.node)
+    service = state.services.get(task.replica.owner)
+    if node is None or service is None or task.served_since is None or not node.facts.disk_full:
+        return False
+    return has_local_data(state, service) or bool(database_mounts(state.spec_of(task)))
+
+
+def recovery_ms(spec: TaskSpec) -> Millis:
+    """How long such a task gets to save its data and pass its check once there is room."""
+    return Millis(PAUSE_MS + _settle_ms(spec))
 
 
 def is_unproven(state: State, service: Service, task: Task) -> bool:

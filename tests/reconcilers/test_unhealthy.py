@@ -364,3 +364,20 @@ def test_a_replica_that_ended_long_before_or_has_done_its_work_delays_no_replace
     work = portless(RestartCondition.ON_FAILURE)
     work = replace(work, spec=replace(work.spec, replicas=2))
     assert ended(a_state(work, done, was_ready(2)), 2) == [2]
+
+
+@pytest.mark.parametrize(
+    ("mounts", "expected"),
+    [((a_volume(),), [[], [], [], [1]]), ((), [[1]] * 4)],
+    ids=["with data", "without"],
+)
+def test_a_task_with_data_runs_on_until_it_has_had_room_to_save_it(mounts, expected) -> None:
+    web = a_service(spec=a_service_spec(replicas=1, task=a_task_spec(mounts=mounts)))
+    state = a_state(web, was_ready(1))
+    node, unhealthy, seen = state.nodes[NodeName("n1")], Unhealthy(state, lambda _: None), []
+    unhealthy.heard([replace(a_report(1), unhealthy=True)], NOW)
+    for seconds, is_full in ((0, True), (3_600, True), (3_670, False), (3_680, False)):
+        state.nodes[node.name] = replace(node, facts=replace(node.facts, disk_full=is_full))
+        unhealthy.look(Millis(NOW + seconds * 1000))
+        seen.append([*unhealthy.to_end])
+    assert seen == expected
