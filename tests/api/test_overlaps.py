@@ -1,5 +1,6 @@
 """One manifest in two environments must not reach the data or the requests of the other."""
 
+from contextlib import nullcontext
 from dataclasses import replace
 
 import grpc
@@ -10,12 +11,13 @@ from controlplane.api.overlaps.judge import check_overlaps
 from controlplane.state.commands import ApplyApp
 from orb import manifest
 from orb.errors import Conflict
+from orb.lifecycle import ReleaseStatus
 from orb.spec import VolumeSpec
 from orb.v1 import control_pb2 as pb
 from orb.v1 import types_pb2
 from tests.api.test_data_at_zero import NAMED, SHOP, STAGING, after, db
 from tests.api.test_service import apply_request, told
-from tests.factories import an_app_spec
+from tests.factories import a_service_spec, an_app_spec
 from tests.serving import serve
 
 APPLIED, WARNED, REFUSED = "applied", "warned", "refused"
@@ -171,6 +173,18 @@ def test_an_app_that_has_handed_its_volume_over_does_not_return_to_it():
     toy.do(ApplyApp(environment="default", spec=replace(spec, name="new")))
     with pytest.raises(Conflict):
         check_overlaps(toy.state, SHOP, spec, only_volumes=True)
+
+
+@pytest.mark.parametrize("status", [ReleaseStatus.ROLLING, ReleaseStatus.PAUSED])
+@pytest.mark.parametrize("was_off", [False, True])
+def test_it_hands_it_over_once_a_release_that_is_done_has_no_replica(status, was_off):
+    off = db(external("a"), replicas=0)
+    toy = after(db(external("a")), *[off] * was_off)
+    toy.apply_app(off, a_service_spec("web"))
+    kept, number = toy.state.releases[SHOP], toy.state.apps[SHOP].release
+    kept[number] = replace(kept[number], status=status)
+    with nullcontext() if was_off else pytest.raises(Conflict):
+        check_overlaps(toy.state, SHOP._replace(app="new"), an_app_spec(db(external("a"))))
 
 
 def test_a_volume_is_free_only_once_no_rollback_can_return_to_it():

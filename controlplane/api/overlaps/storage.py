@@ -5,14 +5,12 @@ from posixpath import normpath
 from typing import NamedTuple
 
 from controlplane.api.overlaps.sides import Overlap, Side, named
-from controlplane.state import releases
-from controlplane.state.former_revisions import is_off
+from controlplane.state.former_revisions import is_off, last_done
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Service, State
 from controlplane.state.written_volumes import may_run, may_share_node
 from orb.data_folders import has_database
 from orb.ids import AppKey, ServiceKey
-from orb.lifecycle import ReleaseStatus
 from orb.spec import TaskSpec, VolumeSpec
 from orb.volumes import is_on_one_node
 
@@ -71,9 +69,11 @@ def _meeting(
 
 def _may_start(state: State, service: Service) -> bool:
     """Whether it has replicas, or a rollback may still give it some."""
-    release = releases.current(state, service.key.owner)
-    is_open = release is not None and release.status is ReleaseStatus.ROLLING
-    return is_open or not is_off(service.spec)
+    app = state.apps[service.key.owner]
+    good = last_done(state, app.key, app.release + 1)
+    former = () if good is None else good.spec.services
+    versions = (service.spec, *(one for one in former if one.name == service.spec.name))
+    return not all(map(is_off, versions))
 
 
 def _held(state: State, service: Service) -> Iterator[_Use]:
