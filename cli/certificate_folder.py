@@ -2,12 +2,15 @@
 
 from collections.abc import Mapping, Sequence
 from pathlib import Path
+from typing import Final
 
 from cli.replaced_files import warning_of_losses
 from orb.certificate_files import owner_of
 from orb.errors import NotFound
 from orb.ids import Millis
 from orb.tls import Authority, Credentials, Identity, addresses_of, validity
+
+_IGNORED: Final = "/ca/\n/nodes/\n/servers/\n/users/\n"
 
 
 def folder_of(directory: Path, identity: Identity) -> Path:
@@ -39,7 +42,7 @@ def authority_in(directory: Path, cluster: str, *, renew: bool = False) -> tuple
         authority = Authority.create(cluster)
         authority.save(folder)
         if is_own:  # it is often made inside a project
-            (directory / ".gitignore").write_text("*\n", encoding="utf-8")
+            (directory / ".gitignore").write_text(_IGNORED, encoding="utf-8")
         return authority, "new"
     begins_later = validity(folder / "ca.pem")[0].timestamp() * 1000 > _now()
     if not renew or not (authority.ends_too_soon or begins_later):

@@ -7,22 +7,24 @@ from posixpath import realpath
 
 from cli.contexts import all_contexts
 from cli.image_exclusions import IGNORE_FILE, exclude_file
-from orb.certificate_files import owner_of
-from orb.errors import OrbError
+from orb.certificate_files import is_in_own_folder
 
 
 def exclude_keys(context: Path, dockerfile: str = "") -> None:
-    """Add the keys in the folder *context* to its ignore files, except for a folder that an
+    """Add the keys in the folder *context* to its ignore files, except for one that an
     exception there names: an image for a pipeline may need one. Raises Failed."""
     root = context.resolve()
     wanted: list[str] = []
     with suppress(OSError):
         lines = (root / IGNORE_FILE).read_bytes().decode(errors="replace").splitlines()
         wanted = [line[1:].strip().strip("/") for line in lines if line.startswith("!")]
-    for keys in dict.fromkeys(each.relative_to(root) for each in _keys_in(root)):
-        owner = keys.parent.parent if keys.parent.name == "*" else keys.parent
-        if not any(Path(one).is_relative_to(owner) and one for one in wanted):
-            exclude_file(root, dockerfile, keys, "the keys of your cluster")
+    for pattern in dict.fromkeys(_keys_in(root)):
+        keys = [pattern]
+        if pattern.parent.name == "*":
+            keys = sorted(pattern.parent.parent.glob("*/key.pem"))
+        others = [one for one in keys if one.relative_to(root).as_posix() not in wanted]
+        for one in [pattern] if others == keys else others:
+            exclude_file(root, dockerfile, one.relative_to(root), "the keys of your cluster")
 
 
 def _keys_in(root: Path) -> Iterator[Path]:
@@ -33,9 +35,8 @@ def _keys_in(root: Path) -> Iterator[Path]:
     with suppress(OSError):  # then the builder cannot read it either
         folders += sorted(one.parent for one in root.glob("*/users"))
     for folder in (one for one in dict.fromkeys(folders) if one.is_relative_to(root)):
-        with suppress(OSError, OrbError):
-            users = sorted(folder.glob("users/*/cert.pem"))
-            if any(owner_of(one) == f"user:{one.parent.name}" for one in users):
+        with suppress(OSError):
+            if any(map(is_in_own_folder, folder.glob("users/*/cert.pem"))):
                 names = ("ca/ca-key.pem", *(f"{k}s/*/key.pem" for k in ("server", "node", "user")))
                 yield from (folder / name for name in names if any(folder.glob(name)))
     yield from (one / "key.pem" for one in inside if one.parent.name != "users")

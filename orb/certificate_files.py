@@ -44,6 +44,15 @@ def owner_of(path: Path) -> str:
     return str(names[0].value) if names else ""
 
 
+def is_in_own_folder(path: Path) -> bool:
+    """Whether it is a certificate of a cluster where `orbctl init` has put it: `users/ann`."""
+    try:
+        kind, _, name = owner_of(path).partition(":") if path.is_file() else ("", "", "")
+    except (OSError, InvalidInput):
+        return False
+    return path.parent.parts[-2:] == (f"{kind}s", name)
+
+
 def is_signed_by(certificate: Path, ca: Path) -> bool:
     """Whether the CA has signed the certificate. Raises InvalidInput or OSError."""
     from cryptography.exceptions import InvalidSignature

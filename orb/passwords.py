@@ -37,7 +37,8 @@ _DIGEST: Final = r"\d{1,5}/[\w./:-]*+@sha256:[0-9a-f]{64}"
 """The rest of the URL of an image, from its port on."""
 _LABEL: Final = (
     r"((?<![\w.])(?:labels|annotations)\.\S{0,300}?"
-    r"(?:pass(?:w(?:or)?d|phrase)?|pwd|secret|token|credentials?|key|auth(?:\.users)?) )"
+    r"(?:pass(?:w(?:or)?d|phrase)?|pwd|secret|token|credentials?|key|auth(?:orization)?"
+    r"|basic_?auth[\w.-]{1,99}) )"
 )
 """A label with a password among the changes of a release, before its old and new value."""
 _USER: Final = r" (?:-\w{0,9}[uU] ?|--(?:proxy-)?user[ =])"

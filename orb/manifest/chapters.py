@@ -86,7 +86,7 @@ BINDS: Final = (
     "file that you cannot read is not sent at all: it stays a path of the node. `apply` refuses",
     "that, a too large folder and a missing path, if it was sent to the running service.",
     "`orbctl config` prints the content of configs, except for those that a secret names too.",
-    "Saved plans (`*.plan`), `.orb` and a folder of `orbctl init` are left out of a sent folder.",
+    "Saved plans (`*.plan`), `.orb` and the keys of `orbctl init` are left out of a sent folder.",
     "A folder with only hidden files and no secret is not sent. An app is refused with more",
     "than 200 sent files, or one above 500 KiB in a sent folder. Sent files have the permissions",
     "0644, or 0755 if they are executable. The mount is read-only, but a program can change a copy",

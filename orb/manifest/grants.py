@@ -3,7 +3,7 @@
 import os
 import stat
 from collections.abc import Iterator, Mapping
-from itertools import filterfalse, islice
+from itertools import islice
 from pathlib import Path
 from typing import Final
 
@@ -25,6 +25,7 @@ from orb.manifest.keys import Support, Table
 from orb.manifest.networks import read_external
 from orb.manifest.nodes import Entry, MapNode, Node, Scalar, is_null
 from orb.manifest.other_keys import CONFIG, SECRET
+from orb.manifest.own_files import is_own
 from orb.manifest.service_keys import GRANT
 from orb.spec import Mount, MountKind
 from orb.validate.shapes import is_text
@@ -139,6 +140,9 @@ def carried(item: Node, mount: Mount, source: str, context: Context) -> list[Gra
         said = f"{source} is sent with the app as {what}: {sees}. A change makes a release"
         context.problems.note(item.place, said)
         _warn_of_writers(path, source, item.place, context)
+        if own := sorted(one.relative_to(path) for one in _entries(path) if is_own(one, path)):
+            said = f"keys of your cluster and saved plans in {source} are left out: {own[0]}"
+            context.problems.warn(item.place, said, "Move them out of the folder.")
     return grants
 
 
@@ -184,24 +188,11 @@ def _counted(grants: list[Grant]) -> str:
 
 
 def _entries(path: Path) -> Iterator[Path]:
-    """The files and folders below *path*, without Orb's own: they can be large, and have keys."""
+    """The files and folders below *path*. Local clusters are not read: they can be large."""
     for folder, folders, files in os.walk(path):
-        folders[:] = (name for name in folders if not _has_cluster_keys(Path(folder, name)))
-        yield from (Path(folder, name) for name in folders)
-        yield from filterfalse(_is_saved_plan, (Path(folder, name) for name in files))
-
-
-def _has_cluster_keys(folder: Path) -> bool:
-    """Whether it has local clusters, or is a folder of `orbctl init`."""
-    has_all = all(os.path.lexists(folder / name) for name in ("ca/ca-key.pem", "users"))
-    return has_all or folder.name in {LOCAL_CLUSTERS, "orb-certs"}
-
-
-def _is_saved_plan(path: Path) -> bool:
-    if path.suffix != ".plan" or not path.is_file():
-        return False
-    with path.open("rb") as file:
-        return b'"kind": "orb-plan"' in file.read(200)
+        if LOCAL_CLUSTERS in folders:
+            folders.remove(LOCAL_CLUSTERS)
+        yield from (Path(folder, name) for name in (*folders, *files))
 
 
 def _small_files(path: Path) -> list[Path]:
@@ -216,7 +207,7 @@ def _small_files(path: Path) -> list[Path]:
     entries = sorted(islice(_entries(path), FOLDER_ENTRIES_MAX + 1))
     if len(entries) > FOLDER_ENTRIES_MAX:
         return []
-    for each in entries:
+    for each in (one for one in entries if not is_own(one, path)):
         if each.is_symlink() or not os.access(each, os.R_OK):
             return []
         if each.is_file():

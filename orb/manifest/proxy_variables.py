@@ -2,8 +2,9 @@
 With their present values, it would give all environments the same host name."""
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterator
 from contextlib import suppress
+from itertools import takewhile
 from pathlib import Path
 from typing import Final
 
@@ -12,19 +13,26 @@ from orb.manifest.context import Context
 from orb.manifest.interpolate import Substitution
 from orb.manifest.nodes import MapNode, Node, Scalar, pairs
 
-_OF_PROXIES: Final = ("traefik.", "caddy", "VIRTUAL_")
-_VARIABLE: Final = r"\$\{[^{}]*\}|\$\w+"
+_OF_PROXIES: Final = re.compile(
+    r"traefik\.(.*\.)?(rule|port)|caddy(_\d+)?(\..*(reverse_proxy|handle|route).*)?|VIRTUAL_\w+"
+)
+"""The labels and variables that have host names, paths and ports."""
+_VARIABLE: Final = r"\$\{(?:[^{}]|\{[^{}]*\})*\}|\$\w+"
 _WORD: Final = re.compile(rf"(?:[\w.*-]|{_VARIABLE})+")
 _PATH: Final = re.compile(rf"(?:[\w./-]|{_VARIABLE})+")
 
 
 def as_written(
-    values: Iterable[str], service: str, root: Node, context: Context
+    values: Collection[str], service: str, root: Node, context: Context
 ) -> dict[str, str] | None:
     """Those of the host names, paths and ports that come from variables, each with its text in the
     file. None if such a text cannot be found, as if one variable has the whole rule."""
-    texts = [one for one in _texts(root, service) if context.named.get(one.place)]
-    found: dict[str, str] = {}
+    labels = [*_texts(root, service)]
+    texts = [one for _, one in labels if context.named.get(one.place)]
+    passed = (name for name, one in labels if one.value is None and name in context.variables)
+    found = {context.variables[name]: f"${{{name}}}" for name in passed}
+    if not found.keys() <= {*values, "/"}:
+        return None
     for value in values:
         for text in (one for one in texts if value.lower() in one.text.lower()):
             line = _line(text, context)
@@ -35,22 +43,25 @@ def as_written(
     return found
 
 
-def _texts(root: Node, service: str) -> Iterator[Scalar]:
+def _texts(root: Node, service: str) -> Iterator[tuple[str, Scalar]]:
     for keys in (("labels",), ("deploy", "labels"), ("environment",)):
         node: Node | None = root
         for key in ("services", service, *keys):
             entry = node.entries.get(key) if isinstance(node, MapNode) else None
             node = None if entry is None else entry.node
         for name, _, value in () if node is None else pairs(node):
-            if name.startswith(_OF_PROXIES) and isinstance(value, Scalar):
-                yield value
+            if _OF_PROXIES.fullmatch(name) and isinstance(value, Scalar):
+                yield name, value
 
 
 def _line(text: Scalar, context: Context) -> str:
-    """The line of the file from the start of the value on."""
+    """The line of the file from the start of the value on, and the deeper ones after it."""
     place = text.place
     lines = (context.files.read(Path(place.file)) or "").splitlines()
-    return "".join(lines[place.line - 1 : place.line])[place.column - 1 :]
+    first, *rest = lines[place.line - 1 :] or [""]
+    deeper = " " * (len(first) - len(first.lstrip()) + 1)
+    more = takewhile(lambda line: line.startswith(deeper), rest)
+    return " ".join((first[place.column - 1 :], *more))
 
 
 def _words_for(value: str, line: str, text: Scalar, context: Context) -> Iterator[str]:

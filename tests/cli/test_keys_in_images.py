@@ -1,15 +1,21 @@
 """The keys that `orbctl init` leaves in a project get neither into Git nor into images."""
 
+import shutil
+
 import pytest
 
 from cli.certificate_folder import authority_in, ensure
 from cli.keys_in_images import exclude_keys
 from orb.tls import Identity
+from tests.manifest.loading import loaded
+
+KEYS = ["certs/ca/ca-key.pem", "certs/nodes/*/key.pem", "certs/users/*/key.pem"]
 
 
 def init(directory):
     authority, _ = authority_in(directory, "prod")
-    ensure(directory, authority, {Identity("user", "admin"): [], Identity("node", "n1"): []})
+    wanted = (Identity("user", "admin"), Identity("user", "ci"), Identity("node", "n1"))
+    ensure(directory, authority, {one: [] for one in wanted})
 
 
 @pytest.fixture(autouse=True)
@@ -22,16 +28,18 @@ def test_git_ignores_only_a_folder_that_has_nothing_else(project):
     init(project / "orb-certs")
     init(project)
     files = {one: one.read_text() for one in project.rglob(".gitignore")}
-    assert files == {project / "orb-certs/.gitignore": "*\n"}
+    assert files == {project / "orb-certs/.gitignore": "/ca/\n/nodes/\n/servers/\n/users/\n"}
 
 
 @pytest.mark.parametrize(
     ("folder", "before", "added"),
     [
-        ("certs", "", ["certs/ca/ca-key.pem", "certs/nodes/*/key.pem", "certs/users/*/key.pem"]),
+        ("certs", "", KEYS),
+        ("certs", "*.pem\n!certs/ca/ca.pem\n", KEYS),
         (".", "", ["ca/ca-key.pem", "nodes/*/key.pem", "users/*/key.pem"]),
         ("certs", "certs\n", []),
-        ("certs", "!certs/users/admin\n", ["certs/ca/ca-key.pem", "certs/nodes/*/key.pem"]),
+        ("certs", "!certs/users/ci/key.pem\n", [*KEYS[:2], "certs/users/admin/key.pem"]),
+        ("certs", "\n".join([*KEYS, "!certs/users/ci/key.pem\n"]), []),
     ],
 )
 def test_a_build_excludes_them_once(project, folder, before, added):
@@ -48,3 +56,19 @@ def test_other_keys_stay(project):
         (folder / name).write_text("a fixture")
     exclude_keys(project)
     assert not (project / ".dockerignore").exists()
+
+
+@pytest.mark.parametrize("is_ca_offline", [False, True])
+@pytest.mark.parametrize(
+    ("bound", "expected"),
+    [("www", []), ("www/certs", []), ("www/certs/users/ci", ["/srv/key.pem"])],
+)
+def test_a_sent_folder_has_only_a_key_that_it_is_meant_for(project, bound, expected, is_ca_offline):
+    init(project / "www/certs")
+    if is_ca_offline:
+        shutil.rmtree(project / "www/certs/ca")
+    found = loaded(project, f"services: {{web: {{image: i, volumes: ['./{bound}:/srv:ro']}}}}")
+    sent = [one.target for one in found.app.services[0].task.container.files]
+    assert [one for one in sent if one.endswith("key.pem")] == expected
+    assert any(one.endswith("/cert.pem") for one in sent)
+    assert len(found.warnings) == (0 if expected else 1)

@@ -358,13 +358,32 @@ def test_the_override_does_not_belong_to_a_file_of_another_name(folder: Path) ->
             [("b.example", "/", 82)],
         ),
         (["traefik.http.routers.w.rule=${RULE}"], []),
+        ([">-\n        traefik.http.routers.w.rule=Host(`${DOMAIN}`)"], [("b.example", "/", 80)]),
+        (
+            ["traefik.http.routers.w.rule=Host(`${LATER:+${PART}.}a.example`)"],
+            [("two.a.example", "/", 80)],
+        ),
+        (
+            ["caddy=a.example", "caddy.reverse_proxy={{upstreams 80}}", "caddy.tls=me@${DOMAIN}"],
+            [("a.example", "/", 80)],
+        ),
     ],
 )
 def test_an_ingress_follows_the_variables_of_its_labels(folder: Path, labels, expected) -> None:
     (folder / ".env").write_text("DOMAIN=a.example\nPART=one\nPORT=81\nRULE='Host(`a.example`)'\n")
-    labels = [*labels, "traefik.http.services.w.loadbalancer.server.port=80"][:2]
+    if len(labels) == 1:
+        labels = [*labels, "traefik.http.services.w.loadbalancer.server.port=80"]
     items = "".join(f"      - {one}\n" for one in labels)
     hosts_after_import(folder, f"services:\n  w:\n    image: i\n    labels:\n{items}")
     other = {"DOMAIN": "b.example", "LATER": "c.example", "PART": "two", "PORT": "82"}
     [service] = load([folder / "orb.yaml"], environment=other).app.services
     assert [(one.host, one.path, one.port) for one in service.ingress] == expected
+
+
+def test_so_it_does_for_a_variable_that_is_passed_on(folder: Path) -> None:
+    (folder / ".env").write_text("VIRTUAL_HOST=a.example\n")
+    hosts_after_import(
+        folder, "services: {w: {image: i, expose: [80], environment: [VIRTUAL_HOST]}}"
+    )
+    [service] = load([folder / "orb.yaml"], environment={"VIRTUAL_HOST": "b.example"}).app.services
+    assert [one.host for one in service.ingress] == ["b.example"]

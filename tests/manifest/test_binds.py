@@ -311,10 +311,9 @@ volumes: {{data: {{driver_opts: {{type: none, o: bind, device: ./own/}}}}}}
     assert [one.source for one in backup.mounts] == [str(tmp_path / "own")] * is_live
 
 
-def test_the_keys_and_plans_of_orb_are_not_sent_with_a_folder(tmp_path: Path) -> None:
-    own = ("orb-certs/users/a/key.pem", "certs/ca/ca-key.pem", "certs/users/a/key.pem", "a.plan")
-    for name in (*own, "index.html"):
-        (file := tmp_path / "www" / name).parent.mkdir(parents=True, exist_ok=True)
-        file.write_text('{"kind": "orb-plan"}')
+def test_a_saved_plan_is_not_sent_with_a_folder(tmp_path: Path) -> None:
+    (tmp_path / "www").mkdir()
+    (tmp_path / "www/friday.plan").write_text('{"kind": "orb-plan"}')
+    (tmp_path / "www/floor.plan").write_text("{}")
     [web] = loaded(tmp_path, "services: {web: {image: i, volumes: ['./www:/srv:ro']}}").app.services
-    assert [one.target for one in web.task.container.files] == ["/srv/index.html"]
+    assert [one.target for one in web.task.container.files] == ["/srv/floor.plan"]

@@ -171,6 +171,8 @@ def test_scripts_are_told_from_values(words: tuple[str, ...], shown: str) -> Non
             "web: annotations.api_key ***; replicas 1 -> 2",
         ),
         ("web: labels.t.basicauth.users a:x -> a:y", "web: labels.t.basicauth.users ***"),
+        ("web: labels.caddy.basicauth.bob a -> b", "web: labels.caddy.basicauth.bob ***"),
+        ("web: labels.h.Authorization Bearer a -> Bearer b", "web: labels.h.Authorization ***"),
         ("web: labels.app.token added", None),
         ("web: labels.routers.keycloak.rule a -> b", None),
         ("node.labels.key == a", None),

@@ -1,0 +1,19 @@
+"""Files of Orb itself that must not be sent with a folder: they would reach a web root."""
+
+from contextlib import suppress
+from pathlib import Path
+
+from orb.certificate_files import is_in_own_folder
+
+
+def is_own(file: Path, sent: Path) -> bool:
+    """Whether it is a saved plan or a key of `orbctl init`. The folder of a single certificate can
+    be *sent* on purpose, as for a program that calls the cluster."""
+    if file.name == "key.pem":
+        return file.parent != sent and is_in_own_folder(file.with_name("cert.pem"))
+    if file.name == "ca-key.pem":
+        return any(map(is_in_own_folder, file.parent.parent.glob("users/*/cert.pem")))
+    if file.suffix == ".plan" and file.is_file():
+        with suppress(OSError), file.open("rb") as opened:
+            return b'"kind": "orb-plan"' in opened.read(200)
+    return False
