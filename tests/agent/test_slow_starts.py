@@ -73,6 +73,16 @@ def test_a_container_that_does_not_start_needs_no_signal(answer: str | Exception
     assert signals(answer) == []
 
 
+@pytest.mark.parametrize(
+    ("answer", "state"),
+    [("running", "running"), ("created", "created"), (docker.errors.NotFound("gone"), None)],
+)
+def test_a_start_that_the_engine_could_not_store_counts(answer, state) -> None:
+    engine = Starting(answer, "volume", writes=True)
+    found = run(TaskContainers(engine, OWNER, Images(engine)).current(TaskId(1)))
+    assert (found and found["State"]) == state
+
+
 class Slow(FakeRuntime):
     """While it `is_starting`, it lists the container as created, and answers no start or stop."""
 

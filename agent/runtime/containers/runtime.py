@@ -311,7 +311,7 @@ class DockerRuntime:
         self, task: TaskId, test: Sequence[str], timeout_ms: Millis
     ) -> tuple[bool, str]:
         """Run a health test: a command in the container, or a TCP connect from outside."""
-        found = await of_engine(self._containers.find(task))
+        found = await of_engine(self._containers.current(task))
         if found is None or not check_runs(found):
             return False, "the container does not run"
         if test[0] != "TCP":

@@ -78,9 +78,22 @@ class TaskContainers:
         chosen, _ = await self._sorted(await self._listed(f"{LABEL_TASK}={task}"))
         return chosen.get(task)
 
+    async def current(self, task: TaskId) -> Mapping[str, Any] | None:
+        """Like `find`, with its real state: an engine that could not store the start of a
+        container, as on a full disk, goes on listing it as created."""
+        found = await self.find(task)
+        if found is None or found["State"] != "created":
+            return found
+        api = await self._engine.connect()
+        try:
+            inspected = await self._engine.read(api.inspect_container, found["Id"])
+        except docker.errors.NotFound:
+            return None
+        return {**found, "State": inspected["State"]["Status"]}
+
     async def running(self, task: TaskId) -> str:
         """The ID of its container. Raises RuntimeFailure, also if that does not run."""
-        found = await self.find(task)
+        found = await self.current(task)
         if found and found["State"] == "paused":
             how = f"`docker unpause {found['Id'][:12]}` on its node continues it"
             raise RuntimeFailure(f"the container is paused: {how}")
