@@ -18,6 +18,7 @@ _USUAL: Final = frozenset({"/data", "/data/db"})
 _OF_ONE_TASK: Final = re.compile(r"\.Task\.(ID|Name)\b")
 _OF_POSTGRES: Final = re.compile(r"/var/lib/(postgresql|pgsql)(/\d+(/\w+)?)?(/data)?|.*/pgdata")
 """Where packages and images of PostgreSQL have its files."""
+_IN_MEMORY: Final = frozenset({"redis", "valkey", "keydb", "dragonfly"})
 _OF_CLIENTS: Final = frozenset(
     {
         *("api", "app", "backend", "code", "commander", "consumer", "exporter", "express"),
@@ -135,6 +136,13 @@ def _is_of_server(image: str, folder: str, target: str, pgdata: str) -> bool:
     if is_named and target.startswith(_OF_PACKAGES):
         return True
     return _is_known(image) and not is_client and (is_named or _OF_CLIENTS.isdisjoint(parts))
+
+
+def keeps_changes_in_memory(task: TaskSpec) -> bool:
+    """Whether it is a database that saves confirmed changes only now and then, so that a kill loses
+    them. Others write a log first."""
+    words = re.split("[-_]", repository_of(task.container.image).rpartition("/")[2])
+    return not _IN_MEMORY.isdisjoint(words) and words[-1] not in _OF_CLIENTS
 
 
 def _is_known(image: str) -> bool:

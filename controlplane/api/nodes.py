@@ -295,7 +295,8 @@ def _way_out(look: Look, node: Node, bound: Sequence[ReplicaKey]) -> str:
     spread = [key for key, spec in specs.items() if spec.replicas > here[key]]
     specs = {key: spec for key, spec in specs.items() if key not in spread}
     counts = {key: spec.replicas for key, spec in specs.items() if spec.autoscale is None}
-    told = ""
+    told = ". Free some space first: a stop now can lose what a database could not save"
+    told = told if node.facts.disk_full and not node.facts.disk_read_only else ""
     if spread:
         told += (
             f". Scaling {listed([full_name(key) for key in spread])} to 0 would also stop"

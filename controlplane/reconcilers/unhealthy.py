@@ -29,7 +29,7 @@ from controlplane.state.tables import (
     State,
     Task,
 )
-from orb.data_folders import database_mounts
+from orb.data_folders import database_mounts, keeps_changes_in_memory
 from orb.ids import Millis, ServiceKey, TaskId
 from orb.lifecycle import NodeStatus, ReleaseStatus, TaskState
 from orb.spec import Condition, Healthcheck, MountKind, RestartCondition, TaskSpec
@@ -60,8 +60,9 @@ def to_end(
     new = [task for task in given_up if is_unproven(state, service, task)]
     yield from new
     old = [task for task in given_up if task not in new]
+    replaceable = (task for task in old if not _has_unsaved_data(state, service, task))
     proven = sorted(
-        (task for task in old if _would_be_replaced(state, service, task)),
+        (task for task in replaceable if _would_be_replaced(state, service, task)),
         key=lambda task: (failing[task.id], task.id),
     )
     if not proven:
@@ -92,7 +93,18 @@ def lacks_room(state: State, task: Task) -> bool:
     service = state.services.get(task.replica.owner)
     if node is None or service is None or task.served_since is None or not node.facts.disk_full:
         return False
+    return _has_data(state, service, task)
+
+
+def _has_data(state: State, service: Service, task: Task) -> bool:
     return has_local_data(state, service) or bool(database_mounts(state.spec_of(task)))
+
+
+def _has_unsaved_data(state: State, service: Service, task: Task) -> bool:
+    """Whether a stop may lose confirmed changes. Redis fails its check when it is busy or cannot
+    save, and just then it does not end in order."""
+    is_in_memory = task.served_since is not None and keeps_changes_in_memory(state.spec_of(task))
+    return is_in_memory and _has_data(state, service, task)
 
 
 def recovery_ms(spec: TaskSpec) -> Millis:

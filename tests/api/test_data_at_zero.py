@@ -4,8 +4,10 @@ from dataclasses import replace
 
 import pytest
 
+from controlplane.api import nodes as views
 from controlplane.api.checks import check_volumes
 from controlplane.api.drained_returns import notes_on_drained_returns
+from controlplane.api.look import Filter
 from controlplane.api.names import Asked, running
 from controlplane.state.commands import ApplyApp
 from orb.errors import Conflict
@@ -110,3 +112,15 @@ def test_exec_says_that_it_has_no_replica() -> None:
         running(a_look(toy.state), Asked("default", "db"))
     said = (caught.value.message, caught.value.remedy)
     assert said == ("shop.db has no replica now", "`orbctl scale shop.db=1` starts one")
+
+
+@pytest.mark.parametrize("is_full", [False, True])
+def test_a_drain_does_not_advise_a_stop_before_there_is_room_to_save(is_full) -> None:
+    toy = after(db(NAMED))
+    toy.set_availability("n1", Availability.DRAINING)
+    toy.run(5)
+    [node] = toy.state.nodes.values()
+    toy.state.nodes[node.name] = replace(node, facts=replace(node.facts, disk_full=is_full))
+    [view] = views.nodes(a_look(toy.state), Filter())
+    first = "Free some space first" if is_full else "`orbctl scale shop.db=0` stops them"
+    assert view.obstacles[0].startswith(f"the volumes of db/1 lie there. {first}")

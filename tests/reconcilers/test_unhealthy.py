@@ -381,3 +381,20 @@ def test_a_task_with_data_runs_on_until_it_has_had_room_to_save_it(mounts, expec
         unhealthy.look(Millis(NOW + seconds * 1000))
         seen.append([*unhealthy.to_end])
     assert seen == expected
+
+
+@pytest.mark.parametrize(
+    ("image", "mounts", "done", "expected"),
+    [
+        ("redis:7", (a_volume(),), True, []),
+        ("valkey/valkey", (a_volume(),), True, []),
+        ("redis/redis-stack-server", (a_volume(),), True, []),
+        ("redis:7", (), True, [1]),
+        ("redis:7", (a_volume(),), False, [1]),
+        ("postgres", (a_volume(),), True, [1]),
+        ("shop-redis-worker", (a_volume(),), True, [1]),
+    ],
+)
+def test_a_database_with_unsaved_changes_runs_on(image, mounts, done, expected) -> None:
+    web = a_service(spec=a_service_spec(replicas=1, image=image, mounts=mounts))
+    assert ended(a_state(web, was_ready(1), done=done), 1) == expected
