@@ -161,6 +161,23 @@ def _added(backend: str, server: Server, layout: Layout) -> Iterator[Order]:
     if server.is_checked:
         yield Order(f"enable health {name}")
     yield Order(f"set server {name} state ready")
+    if server.is_checked:
+        yield _trusted(name)
+
+
+def after_start(layout: Layout) -> Iterator[Order]:
+    """The commands for a new worker. Only servers without an alternative get three checks at once:
+    among several, it should soon leave out one that was dead before."""
+    for name, backend in layout.backends.items():
+        if len(backend.servers) == 1:
+            checked = (one for one in backend.servers.values() if one.is_checked)
+            yield from (_trusted(f"{name}/{one.name}") for one in checked)
+
+
+def _trusted(name: str) -> Order:
+    """A new server is down after one failed check, not three. Waiting requests can fill its backlog
+    before that check, and HAProxy would end them all."""
+    return Order(f"set server {name} health up", any_answer=True)
 
 
 def _changed(backend: str, server: Server, there: Known) -> Iterator[Order]:

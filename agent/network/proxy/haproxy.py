@@ -281,7 +281,7 @@ class Haproxy:
         self._process.is_good(text)
         self._running_shape, self._bound = texts.shape_of(text), texts.binds_of(text)
         await self._process.held.take()
-        self._workers.started(processes.workers[0], layout)
+        await self._workers.started(processes.workers[0], layout)
         log.info("HAProxy runs", pid=processes.master)
 
     async def _start_as_before(self, layout: Layout) -> None:
@@ -326,7 +326,7 @@ class Haproxy:
         self._process.is_good(text)
         self._running_shape, self._bound = texts.shape_of(text), texts.binds_of(text)
         await self._process.held.take()
-        self._workers.started(processes.workers[0], layout)
+        await self._workers.started(processes.workers[0], layout)
 
     def _check_places(self, text: str) -> None:
         """Raise ProxyFailure if another program has a place: HAProxy would block for 2 s."""

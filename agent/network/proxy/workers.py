@@ -58,9 +58,14 @@ class Workers:
         for pid in self.known.keys() - {*processes.all_workers}:
             del self.known[pid]
 
-    def started(self, pid: int, layout: Layout) -> None:
+    async def started(self, pid: int, layout: Layout) -> None:
         """Record a worker that has just started with the file of *layout*."""
         self.known[pid] = changes.of_file(layout)
+        if orders := list(changes.after_start(layout)):
+            try:
+                await self._process.socket.order(pid, orders)
+            except ProxyFailure as failure:  # it runs with this layout all the same
+                log.warning("HAProxy did not execute all commands", why=failure)
 
     async def apply(self, pid: int, layout: Layout, *, spares_gone: bool = False) -> bool:
         """Change a worker's servers to those of *layout*. Returns whether all commands worked."""

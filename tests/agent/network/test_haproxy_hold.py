@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from agent.network.layout import Layout, Machine, layout_of
+from agent.network.proxy.busy_servers import read_rows
 from agent.network.proxy.config import NO_BALANCERS, Setting, config_text, lists_of
 from agent.network.proxy.held_requests import Limits
 from agent.network.proxy.process import HaproxyProcess
@@ -205,3 +206,21 @@ async def test_who_closes_his_side_right_after_his_request_waits_too(tmp_path: P
         await bench.proxy.put(door.layout(1))
         said = await asyncio.gather(*waiting, half_closed(door.http, CLOSE))
     assert first_lines([one.decode() for one in said]) == ["HTTP/1.1 200 OK"] * 10
+
+
+def test_a_new_server_is_not_down_after_one_failed_check(tmp_path: Path) -> None:
+    """Held requests can fill its backlog before that check. So can others after a reload."""
+
+    async def chances(bench: Bench, layout: Layout) -> set[int]:
+        await bench.proxy.put(layout)
+        worker, *_ = await bench.workers()
+        (said,) = await bench.process.socket.ask([f"@!{worker} show stat -1 4 -1"])
+        return {row.chances for row in read_rows(said).values()}
+
+    async def story(bench: Bench) -> None:
+        await bench.proxy.put(bench.layout(1))
+        await patiently(bench.answers, 20)
+        assert await chances(bench, bench.layout(1, 2)) == {3}
+        assert await chances(bench, bench.layout(2, others=1)) == {3}
+
+    with_bench(tmp_path, story)
