@@ -153,7 +153,9 @@ def _missing_line(cluster: PurePath, keys: Collection[PurePath], lines: Iterable
         elif has_exception:
             is_excluded |= line == content
         elif is_plain and not line.startswith("#"):
-            pattern = pattern.removeprefix("**/")
+            is_anywhere, pattern = pattern.startswith("**/"), pattern.removeprefix("**/")
+            if is_anywhere and "/" not in pattern:
+                is_excluded |= any(fnmatchcase(part, pattern) for part in cluster.parts)
             alike = (folder for folder in folders if folder.count("/") == pattern.count("/"))
             is_excluded |= any(fnmatchcase(folder, pattern) for folder in alike)
     if is_excluded:

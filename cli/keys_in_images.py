@@ -1,13 +1,17 @@
 """Keeps the keys that `orbctl init` has made out of images: they give control of the cluster."""
 
+import os
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
-from posixpath import realpath
+from posixpath import normpath, realpath
+from typing import Final
 
 from cli.contexts import all_contexts
 from cli.image_exclusions import IGNORE_FILE, exclude_file
-from orb.certificate_files import is_in_own_folder
+from orb.certificate_files import is_of_init
+
+_KINDS: Final = ("servers", "nodes", "users")
 
 
 def exclude_keys(context: Path, dockerfile: str = "") -> None:
@@ -17,7 +21,7 @@ def exclude_keys(context: Path, dockerfile: str = "") -> None:
     wanted: list[str] = []
     with suppress(OSError):
         lines = (root / IGNORE_FILE).read_bytes().decode(errors="replace").splitlines()
-        wanted = [line[1:].strip().strip("/") for line in lines if line.startswith("!")]
+        wanted = [normpath(line[1:].strip()).strip("/") for line in lines if line.startswith("!")]
     for pattern in dict.fromkeys(_keys_in(root)):
         keys = [pattern]
         if pattern.parent.name == "*":
@@ -29,14 +33,16 @@ def exclude_keys(context: Path, dockerfile: str = "") -> None:
 
 def _keys_in(root: Path) -> Iterator[Path]:
     """Patterns for those at its top, one level down, and beside the certificate of a context."""
-    used = (Path(realpath(each.certificates)) for each in all_contexts())
+    named = (os.environ.get("ORB_CERTS"), *(each.certificates for each in all_contexts()))
+    used = (Path(realpath(one)) for one in named if one)
     inside = [one for one in used if one.is_relative_to(root)]
     folders = [root, *(one.parent.parent for one in inside if one.parent.name == "users")]
     with suppress(OSError):  # then the builder cannot read it either
-        folders += sorted(one.parent for one in root.glob("*/users"))
+        folders += sorted(one.parent for kind in _KINDS for one in root.glob(f"*/{kind}"))
     for folder in (one for one in dict.fromkeys(folders) if one.is_relative_to(root)):
         with suppress(OSError):
-            if any(map(is_in_own_folder, folder.glob("users/*/cert.pem"))):
-                names = ("ca/ca-key.pem", *(f"{k}s/*/key.pem" for k in ("server", "node", "user")))
+            if is_of_init(folder):
+                names = ("ca/ca-key.pem", *(f"{kind}/*/key.pem" for kind in _KINDS))
                 yield from (folder / name for name in names if any(folder.glob(name)))
-    yield from (one / "key.pem" for one in inside if one.parent.name != "users")
+    keys = (one / "key.pem" for one in inside)
+    yield from filter(os.path.lexists, keys)

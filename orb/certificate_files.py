@@ -53,6 +53,12 @@ def is_in_own_folder(path: Path) -> bool:
     return path.parent.parts[-2:] == (f"{kind}s", name)
 
 
+def is_of_init(folder: Path) -> bool:
+    """Whether `orbctl init` has put a certificate of any kind there, and it is still there."""
+    kinds = ("users", "servers", "nodes")
+    return any(is_in_own_folder(one) for kind in kinds for one in folder.glob(f"{kind}/*/cert.pem"))
+
+
 def is_signed_by(certificate: Path, ca: Path) -> bool:
     """Whether the CA has signed the certificate. Raises InvalidInput or OSError."""
     from cryptography.exceptions import InvalidSignature

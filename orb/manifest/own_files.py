@@ -3,7 +3,7 @@
 from contextlib import suppress
 from pathlib import Path
 
-from orb.certificate_files import is_in_own_folder
+from orb.certificate_files import is_in_own_folder, is_of_init
 
 
 def is_own(file: Path, sent: Path) -> bool:
@@ -12,7 +12,7 @@ def is_own(file: Path, sent: Path) -> bool:
     if file.name == "key.pem":
         return file.parent != sent and is_in_own_folder(file.with_name("cert.pem"))
     if file.name == "ca-key.pem":
-        return any(map(is_in_own_folder, file.parent.parent.glob("users/*/cert.pem")))
+        return is_of_init(file.parent.parent)
     if file.suffix == ".plan" and file.is_file():
         with suppress(OSError), file.open("rb") as opened:
             return b'"kind": "orb-plan"' in opened.read(200)

@@ -1,6 +1,6 @@
 """Reports labels for other proxies, and suggests an equivalent `x-orb.ingress`."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final
 
@@ -76,16 +76,24 @@ def note_proxied(app: AppSpec, root: Node, context: Context) -> Mapping[str, Sug
             continue
         ingress = tuple(dict.fromkeys(_ingress(site) for site in said.sites if site.port or ports))
         leader = service_in(service.task.container.networking.mode)
-        context.problems.warn(place, *_message(said, ingress, own, leader))
-        first = None if leader else _first_key(service, context)
+        known = _from_variables(said, service, root, context)
+        rules = [written(one, known) for one in ingress]
+        context.problems.warn(place, *_message(said, rules, own, leader))
+        first = None if leader or known is None else _first_key(service, context)
         if ingress and first is not None and own is None and not said.guards:
-            values = [one for site in said.sites for one in (site.host, site.path, str(site.port))]
-            known = as_written({*values} - {"/", "0"}, service.name, root, context)
-            if known is not None:
-                hosts = (one.host for one in said.sites if one.host in known)
-                known |= {ascii_host(host): known[host] for host in hosts}
-                found[service.name] = Suggestion(first, place, ingress, said.unclear, known)
+            found[service.name] = Suggestion(first, place, ingress, said.unclear, known or {})
     return found
+
+
+def _from_variables(
+    said: Proxied, service: ServiceSpec, root: Node, context: Context
+) -> dict[str, str] | None:
+    """Like `as_written`, also by the host names that rules get."""
+    values = {one for site in said.sites for one in (site.host, site.path, str(site.port))}
+    if (known := as_written(values - {"/", "0"}, service.name, root, context)) is None:
+        return None
+    hosts = [one.host for one in said.sites if one.host in known]
+    return known | {ascii_host(host): known[host] for host in hosts}
 
 
 def with_suggested(app: AppSpec, found: Mapping[str, Suggestion]) -> AppSpec:
@@ -112,7 +120,7 @@ def written(ingress: Ingress, variables: Mapping[str, str] | None = None) -> str
 
 
 def _message(
-    said: Proxied, ingress: tuple[Ingress, ...], own: ServiceSpec | None, leader: str
+    said: Proxied, rules: Sequence[str], own: ServiceSpec | None, leader: str
 ) -> tuple[str, str]:
     """The message: which labels have no effect, and what to write instead. *leader* is the service
     whose network this one uses."""
@@ -123,8 +131,8 @@ def _message(
         else "no host name leads to this service"
     )
     what = f"Orb does not read labels for {said.proxy}: {led}"
-    items = ", ".join(map(written, ingress)) or "{host: shop.example.com, port: 8080}"
-    as_new = "" if leader or not ingress else AS_NEW_DOES
+    items = ", ".join(rules) or "{host: shop.example.com, port: 8080}"
+    as_new = "" if leader or not rules else AS_NEW_DOES
     remedy = f"Write `x-orb: {{ingress: [{items}]}}`{as_new}."
     if said.guards:
         remedy = f"If anyone may reach the service, write `x-orb: {{ingress: [{items}]}}`."

@@ -34,7 +34,9 @@ def as_written(
     if not found.keys() <= {*values, "/"}:
         return None
     for value in values:
-        for text in (one for one in texts if value.lower() in one.text.lower()):
+        start = "" if value.startswith("/") else r"(?<![\w.*-])"
+        whole = re.compile(rf"{start}{re.escape(value)}(?![\w.-])", re.IGNORECASE)
+        for text in (one for one in texts if whole.search(one.text)):
             line = _line(text, context)
             if word := next(_words_for(value, line, text, context), ""):
                 found[value] = word

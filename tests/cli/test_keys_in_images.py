@@ -21,6 +21,7 @@ def init(directory):
 @pytest.fixture(autouse=True)
 def project(tmp_path, monkeypatch):
     monkeypatch.setattr("cli.keys_in_images.all_contexts", list)
+    monkeypatch.delenv("ORB_CERTS", raising=False)
     return tmp_path
 
 
@@ -38,6 +39,8 @@ def test_git_ignores_only_a_folder_that_has_nothing_else(project):
         ("certs", "*.pem\n!certs/ca/ca.pem\n", KEYS),
         (".", "", ["ca/ca-key.pem", "nodes/*/key.pem", "users/*/key.pem"]),
         ("certs", "certs\n", []),
+        ("certs", "**/*.pem\n", []),
+        ("certs", "!./certs/users/ci/key.pem\n", [*KEYS[:2], "certs/users/admin/key.pem"]),
         ("certs", "!certs/users/ci/key.pem\n", [*KEYS[:2], "certs/users/admin/key.pem"]),
         ("certs", "\n".join([*KEYS, "!certs/users/ci/key.pem\n"]), []),
     ],
@@ -72,3 +75,25 @@ def test_a_sent_folder_has_only_a_key_that_it_is_meant_for(project, bound, expec
     assert [one for one in sent if one.endswith("key.pem")] == expected
     assert any(one.endswith("/cert.pem") for one in sent)
     assert len(found.warnings) == (0 if expected else 1)
+
+
+def test_so_it_is_once_the_users_have_taken_their_folders(project):
+    init(project / "certs")
+    shutil.rmtree(project / "certs/users")
+    exclude_keys(project)
+    assert (project / ".dockerignore").read_text().splitlines() == KEYS[:2]
+    found = loaded(project, "services: {web: {image: i, volumes: ['./certs:/srv:ro']}}")
+    assert [one.name for one in found.app.secrets] == []
+
+
+@pytest.mark.parametrize(
+    ("before", "added"), [("", ["ci/key.pem"]), ("!ci/key.pem\n", [])], ids=["plain", "wanted"]
+)
+def test_a_build_excludes_the_key_of_a_pipeline(project, monkeypatch, before, added):
+    (project / "ci").mkdir()
+    (project / "ci/key.pem").touch()
+    (ignored := project / ".dockerignore").write_text(before)
+    monkeypatch.chdir(project)
+    monkeypatch.setenv("ORB_CERTS", "ci")
+    exclude_keys(project)
+    assert ignored.read_text().splitlines() == [*before.splitlines(), *added]

@@ -358,6 +358,14 @@ def test_the_override_does_not_belong_to_a_file_of_another_name(folder: Path) ->
             [("b.example", "/", 82)],
         ),
         (["traefik.http.routers.w.rule=${RULE}"], []),
+        (
+            [
+                "traefik.http.routers.a.rule=Host(`${DOMAIN}`)",
+                "traefik.http.routers.w.rule=Host(`www.${DOMAIN}`)",
+                "traefik.http.services.w.loadbalancer.server.port=80",
+            ],
+            [("b.example", "/", 80), ("www.b.example", "/", 80)],
+        ),
         ([">-\n        traefik.http.routers.w.rule=Host(`${DOMAIN}`)"], [("b.example", "/", 80)]),
         (
             ["traefik.http.routers.w.rule=Host(`${LATER:+${PART}.}a.example`)"],
