@@ -52,8 +52,6 @@ class Leaving:
     """The tasks whose requests it may be answering, known together with *version*."""
     unrouted_at: Millis | None = None
     """Since when no relevant proxy sends the task new requests."""
-    was_replaced: bool = False
-    """A task of another revision has served for its replica, which scaling may remove since."""
 
 
 @dataclass(slots=True)
@@ -187,8 +185,7 @@ class Handover:
         if task.id not in settled.requests and not self._is_served(task.replica.owner):
             return min(leaving.grace_ms, ALONE_MS_MAX)
         is_own = task.id == held  # a sidecar may serve nothing, and must not delay its release long
-        leaving.was_replaced |= is_own and _is_replaced(self._state, task)
-        may_last = is_own and task.id in settled.requests and leaving.was_replaced
+        may_last = is_own and task.id in settled.requests and _is_replaced(self._state, task)
         if not may_last or self._lacks_room(task.replica.owner, now):
             return leaving.grace_ms
         return max(leaving.grace_ms, REQUESTS_MS_MAX)

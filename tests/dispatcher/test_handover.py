@@ -370,15 +370,6 @@ def test_a_download_goes_on_when_the_next_version_serves() -> None:
     assert scene.released(1) == [1]
 
 
-def test_also_if_scaling_then_removes_that_replica() -> None:
-    scene = replaced()
-    download(scene)
-    assert scene.released() == []
-    move(scene.state, 3, desired=Desired.STOP)
-    assert scene.released(REQUESTS_MS_MAX - 1) == []
-    assert scene.released(1) == [1]
-
-
 def test_a_connection_of_another_protocol_may_last_for_ever_and_has_the_grace_period() -> None:
     scene = replaced()
     download(scene, requests=())
