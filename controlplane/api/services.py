@@ -21,7 +21,12 @@ from controlplane.reconcilers.next_steps import next_step
 from controlplane.reconcilers.recovery_wait import MAY_START_EMPTY, most_after_recovery
 from controlplane.reconcilers.replica_tasks import is_over, place_of
 from controlplane.reconcilers.survey import Survey
-from controlplane.reconcilers.unhealthy import fail_together, likely_causes
+from controlplane.reconcilers.unhealthy import (
+    fail_together,
+    has_unsaved_data,
+    is_unproven,
+    likely_causes,
+)
 from controlplane.routing.derive import names_of
 from controlplane.state.former_folders import without_name
 from controlplane.state.former_revisions import is_outgoing
@@ -70,7 +75,7 @@ def service_view(look: Look, service: Service) -> ServiceView:
     """The view of one service."""
     spec, count, seen = service.spec, count_of(look, service), look.survey
     down = "" if count.ready else why_down_in_pause(seen, service)
-    why = why_not(seen, service, count) + _cause(look, service)
+    why = (why_not(seen, service, count) + _cause(look, service)).removeprefix("; ")
     return ServiceView(
         environment=service.key.environment,
         app=service.key.app,
@@ -110,12 +115,30 @@ def _without_details(service: Service, message: str) -> ServiceView:
 
 
 def _cause(look: Look, service: Service) -> str:
-    """The likely cause if all replicas fail their health check; else empty."""
+    """The likely cause if all replicas fail their health check, or why one of them is not replaced;
+    else empty."""
+    if _keeps_unsaved_data(look, service):
+        key = service.key
+        restart = f"orbctl restart{option_for(look.state, key.environment)} {key.app}.{key.service}"
+        return (
+            "; it keeps running, because a stop can lose what it has not saved. If it hangs, and "
+            f"its disk has room, `{restart}` replaces it"
+        )
     if not fail_together(look.state, service):
         return ""
     causes = likely_causes(look.state, service)
     why = f", most likely because {', '.join(causes)} is not healthy" if causes else ""
     return f"; all replicas fail their health check, so they keep running{why}"
+
+
+def _keeps_unsaved_data(look: Look, service: Service) -> bool:
+    state = look.state
+    tasks = (task for one in state.replicas_in(service.key) for task in state.tasks_in(one.key))
+    unready = (one for one in tasks if one.wanted and not one.ready)
+    return any(
+        has_unsaved_data(state, service, one) and not is_unproven(state, service, one)
+        for one in unready
+    )
 
 
 def _with_remedy(look: Look, service: Service, why: str) -> str:

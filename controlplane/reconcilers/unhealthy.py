@@ -60,7 +60,7 @@ def to_end(
     new = [task for task in given_up if is_unproven(state, service, task)]
     yield from new
     old = [task for task in given_up if task not in new]
-    replaceable = (task for task in old if not _has_unsaved_data(state, service, task))
+    replaceable = (task for task in old if not has_unsaved_data(state, service, task))
     proven = sorted(
         (task for task in replaceable if _would_be_replaced(state, service, task)),
         key=lambda task: (failing[task.id], task.id),
@@ -100,7 +100,7 @@ def _has_data(state: State, service: Service, task: Task) -> bool:
     return has_local_data(state, service) or bool(database_mounts(state.spec_of(task)))
 
 
-def _has_unsaved_data(state: State, service: Service, task: Task) -> bool:
+def has_unsaved_data(state: State, service: Service, task: Task) -> bool:
     """Whether a stop may lose confirmed changes. Redis fails its check when it is busy or cannot
     save, and just then it does not end in order."""
     is_in_memory = task.served_since is not None and keeps_changes_in_memory(state.spec_of(task))

@@ -4,6 +4,8 @@ from dataclasses import replace
 
 import pytest
 
+from controlplane.api.look import Filter
+from controlplane.api.services import services
 from controlplane.dispatcher.unhealthy import Unhealthy
 from controlplane.reconcilers.unhealthy import (
     FILL_MS,
@@ -29,6 +31,7 @@ from orb.spec import (
     ServiceSpec,
 )
 from orb.work import Report
+from tests.api.looks import a_look
 from tests.factories import (
     NOW,
     a_node,
@@ -397,4 +400,7 @@ def test_a_task_with_data_runs_on_until_it_has_had_room_to_save_it(mounts, expec
 )
 def test_a_database_with_unsaved_changes_runs_on(image, mounts, done, expected) -> None:
     web = a_service(spec=a_service_spec(replicas=1, image=image, mounts=mounts))
-    assert ended(a_state(web, was_ready(1), done=done), 1) == expected
+    state = a_state(web, was_ready(1), done=done)
+    assert ended(state, 1) == expected
+    [view] = services(a_look(state), Filter())
+    assert view.message.endswith("`orbctl restart shop.web` replaces it") == (not expected)
