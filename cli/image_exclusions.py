@@ -36,10 +36,13 @@ def exclude_clusters(context: Path, dockerfile: str = "") -> None:
 
 
 def exclude_file(root: Path, dockerfile: str, path: PurePath, what: str) -> None:
-    """The same for one file below the resolved *root*, which contains *what*. Raises Failed."""
+    """The same for a file below the resolved *root*, which contains *what*. Its folder may be `*`.
+    Raises Failed."""
+    found = (root / path).parent.parent.glob(f"*/{path.name}") if path.parent.name == "*" else ()
+    keys = [path, *(one.relative_to(root) for one in found)]
     main, *own = _ignore_files(root, dockerfile)
     for file in (main, *filter(Path.is_file, own)):
-        _exclude(root, path, [path], file, what)
+        _exclude(root, path, keys, file, what)
 
 
 def check_links(context: Path, dockerfile: str | None = "") -> None:

@@ -40,6 +40,8 @@ def test_git_ignores_only_a_folder_that_has_nothing_else(project):
         (".", "", ["ca/ca-key.pem", "nodes/*/key.pem", "users/*/key.pem"]),
         ("certs", "certs\n", []),
         ("certs", "**/*.pem\n", []),
+        ("certs", "**/*.pem\n!certs/nodes/n1/*.pem\n", [KEYS[1]]),
+        ("certs", "certs\n!certs/users/admin\n", [KEYS[2]]),
         ("certs", "!./certs/users/ci/key.pem\n", [*KEYS[:2], "certs/users/admin/key.pem"]),
         ("certs", "!certs/users/ci/key.pem\n", [*KEYS[:2], "certs/users/admin/key.pem"]),
         ("certs", "\n".join([*KEYS, "!certs/users/ci/key.pem\n"]), []),
