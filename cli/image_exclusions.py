@@ -1,5 +1,8 @@
-"""Keeps local clusters out of images: their folders contain private keys, and change all the time,
-so `COPY . .` would never use the builder's cache."""
+"""Adds local clusters and other secret files to the ignore files of a build.
+
+The folder of a cluster contains private keys, and changes all the time, so `COPY . .` would never
+use the builder's cache.
+"""
 
 import re
 from collections.abc import Collection, Iterable, Iterator

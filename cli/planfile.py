@@ -16,16 +16,15 @@ from cli.screen import note
 from cli.suggestions import suggest_environment
 from orb.cluster import PlanView
 from orb.errors import InvalidInput
+from orb.saved_plans import KIND, START_BYTES, names_kind
 from orb.spec import AppSpec
 from orb.tls import Credentials, cluster_mark
 from orb.v1 import types_pb2
 from orb.v1.control_pb2 import ApplyRequest
 from orb.wire import to_message, to_record
 
-KIND: Final = "orb-plan"
 BYTES_MAX: Final = 128 * 1024 * 1024
 """The largest plan file that is read."""
-_START_BYTES: Final = 200
 _SAID: Final = ParameterSource.COMMANDLINE
 
 
@@ -82,19 +81,13 @@ def chosen(given: tuple[Path, ...], beside: tuple[str, ...]) -> Path | None:
 def is_plan(path: Path) -> bool:
     """Whether the file is a plan; others may be manifests."""
     with path.open("rb") as file:
-        start = file.read(_START_BYTES)
+        start = file.read(START_BYTES)
         return _is_plan(start + file.read(BYTES_MAX) if b"{" in start else start)
-
-
-def begins_as_plan(path: Path) -> bool:
-    """Whether the file is a plan as `write` saves it. It reads only the start."""
-    with path.open("rb") as file:
-        return _is_plan(file.read(_START_BYTES))
 
 
 def _is_plan(content: bytes) -> bool:
     """The start shows a plan even if it is cut off; tools such as `jq` may have changed that."""
-    if f'"kind": "{KIND}"'.encode() in content[:_START_BYTES]:
+    if names_kind(content):
         return True
     try:
         return bool(json.loads(content)["kind"] == KIND)

@@ -5,7 +5,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from cli.image_exclusions import exclude_file
-from cli.planfile import begins_as_plan
+from orb.saved_plans import begins_as_plan
 
 
 def exclude_plans(context: Path, dockerfile: str = "") -> None:
@@ -23,5 +23,5 @@ def _plans_in(root: Path) -> Iterator[Path]:
         nearby = here.iterdir() if here.is_relative_to(root) else ()
         for path in (*root.iterdir(), *nearby, *root.glob("*/*.plan")):
             with suppress(OSError):
-                if path.is_file() and not path.is_symlink() and begins_as_plan(path):
+                if not path.is_symlink() and begins_as_plan(path):
                     yield path

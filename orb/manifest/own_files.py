@@ -1,9 +1,9 @@
 """Files of Orb itself that must not be sent with a folder: they would reach a web root."""
 
-from contextlib import suppress
 from pathlib import Path
 
 from orb.certificate_files import is_in_own_folder, is_of_init
+from orb.saved_plans import begins_as_plan
 
 
 def is_own(file: Path, sent: Path) -> bool:
@@ -13,7 +13,4 @@ def is_own(file: Path, sent: Path) -> bool:
         return file.parent != sent and is_in_own_folder(file.with_name("cert.pem"))
     if file.name == "ca-key.pem":
         return is_of_init(file.parent.parent)
-    if file.suffix == ".plan" and file.is_file():
-        with suppress(OSError), file.open("rb") as opened:
-            return b'"kind": "orb-plan"' in opened.read(200)
-    return False
+    return file.suffix == ".plan" and begins_as_plan(file)
