@@ -240,6 +240,7 @@ VOLUMES: Final = (
     "An external volume, or one of a file server, is also the same in all environments. It is",
     "refused for a known database, unless just one side calls it `external`; other services get",
     "a warning. Within one environment, it is refused while that database runs in another app.",
+    "A database on a node that is down counts as stopped, so make sure that its machine is off.",
     "To hand the data over to another app, remove the service from its own: the data stays.",
     "",
     "A task does not start with an empty volume where there was data before, also if another",

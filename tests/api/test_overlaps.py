@@ -10,9 +10,10 @@ import yaml
 from controlplane.api.overlaps.judge import check_overlaps
 from controlplane.state.commands import ApplyApp
 from orb import manifest
+from orb.container import Networking, NetworkSpec
 from orb.errors import Conflict
 from orb.lifecycle import ReleaseStatus
-from orb.spec import VolumeSpec
+from orb.spec import Dependency, VolumeSpec
 from orb.v1 import control_pb2 as pb
 from orb.v1 import types_pb2
 from tests.api.test_data_at_zero import NAMED, SHOP, STAGING, after, db
@@ -79,8 +80,8 @@ def test_a_database_does_not_start_on_the_external_volume_of_another_environment
         "db shares the volume data with shop.db in prod",
         (
             "two databases on one volume destroy it: give it another `name` here. "
-            "To take the data over, first remove shop.db in prod, and let that release end: the "
-            "volume stays"
+            "To take the data over, first remove shop.db in prod, and wait until it has stopped: "
+            "the volume stays"
         ),
     )
 
@@ -140,6 +141,20 @@ def test_an_app_of_another_name_counts_too(tmp_path, environment, image, expecte
     app = with_volume(EXTERNAL, image=image)
     steps = (("prod", app), (environment, {**app, "name": "review"}))
     assert [one[0] for one in outcomes(tmp_path, *steps)] == [APPLIED, expected]
+
+
+def test_nor_does_an_undo_return_to_one(tmp_path):
+    async def story(served):
+        control, off = served.control(), with_volume(EXTERNAL, deploy={"replicas": 0})
+        runs = with_volume(EXTERNAL)
+        for step in (("staging", runs), ("staging", off), ("prod", runs)):
+            await control.Apply(request_for(tmp_path, *step), timeout=10)
+        undo = pb.UndoRequest(app=types_pb2.AppKey(environment="staging", app="shop"), release=1)
+        with pytest.raises(grpc.aio.AioRpcError) as caught:
+            await control.Undo(undo, timeout=10)
+        return told(caught.value)[:2]
+
+    assert serve(tmp_path, story) == ("Conflict", "db shares the volume data with shop.db in prod")
 
 
 def external(name):
@@ -304,3 +319,47 @@ def test_an_environment_keeps_its_host_beside_a_path_of_another(tmp_path):
         ("prod", serving(web="shop.test", next="next.test", api="shop.test/api")),
     )
     assert [one[0] for one in outcomes(tmp_path, *steps)] == [APPLIED, WARNED, APPLIED, WARNED]
+
+
+def test_nor_is_it_refused_the_site_if_the_path_came_first(tmp_path):
+    steps = (
+        ("staging", serving(web="shop.test/staging")),
+        ("prod", serving(web="www.test", api="shop.test")),
+    )
+    assert [one[0] for one in outcomes(tmp_path, *steps)] == [APPLIED, WARNED]
+
+
+def test_a_further_network_does_not_make_a_known_call_new():
+    def app(*names):
+        networks = tuple(NetworkSpec(name=name, outside_name=name) for name in names)
+        base = a_service_spec("db", replicas=1)
+        container = replace(
+            base.task.container, hostname="db", networking=Networking(networks=networks)
+        )
+        one = replace(base, task=replace(base.task, container=container))
+        web = replace(one, name="web", depends_on=(Dependency(service="db"),))
+        web = replace(web, task=replace(web.task, container=replace(container, hostname="")))
+        return an_app_spec(one, web)
+
+    toy = after()
+    for environment, spec in (("default", app("auth", "back")), ("staging", app("back"))):
+        toy.do(ApplyApp(environment=environment, spec=spec))
+    check_overlaps(toy.state, STAGING, app("auth", "back"))
+    with pytest.raises(Conflict):
+        check_overlaps(toy.state, STAGING._replace(environment="test"), app("back"))
+
+
+@pytest.mark.parametrize("rest", [(), (db(external("a"), replicas=0),)], ids=["removed", "at zero"])
+def test_a_volume_is_not_handed_over_while_its_database_still_stops(rest):
+    web, new = a_service_spec("web"), SHOP._replace(app="new")
+    toy, spec = after(db(external("a"))), an_app_spec(db(external("a")))
+    (task,) = toy.state.tasks.values()
+    toy.deaf.append("n1")
+    toy.apply_app(replace(web, replicas=0), *rest)
+    toy.run(10)
+    assert (toy.release()[1], toy.state.tasks[task.id].ended) == (ReleaseStatus.DONE, False)
+    with pytest.raises(Conflict):
+        check_overlaps(toy.state, new, spec)
+    toy.deaf.clear()
+    toy.run(10)
+    check_overlaps(toy.state, new, spec)

@@ -1,1 +1,1 @@
-"""Finds what an app would share with its copy in another environment, which looks separate."""
+"""Finds what an app would share with another app or environment, although they look separate."""

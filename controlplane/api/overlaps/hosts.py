@@ -17,7 +17,8 @@ def shared_hosts(now: Side, then: Side, other: Side) -> Iterator[Overlap]:
         for rule in service.ingress:
             if rule.host not in theirs or rule.where in known:
                 continue
-            twins = set() if rule.host in had else theirs[rule.host] & names
+            is_below = bool(rule.path.strip("/")) and rule.host not in had
+            twins = theirs[rule.host] & names if is_below else set()
             yield Overlap(
                 f"{service.name} takes the requests for {rule.where}, but {rule.host} is a host "
                 f"name of {other.key.app} in {other.key.environment}",

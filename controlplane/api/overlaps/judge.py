@@ -6,7 +6,7 @@ from typing import Final
 from controlplane.api.overlaps.hosts import shared_hosts
 from controlplane.api.overlaps.names import crossing_names, shared_networks
 from controlplane.api.overlaps.sides import Overlap, Side, as_it_runs
-from controlplane.api.overlaps.storage import shared_volumes, with_common_volumes
+from controlplane.api.overlaps.storage import shared_volumes
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import State
 from orb.errors import Conflict
@@ -34,13 +34,14 @@ def _new(
     state: State, app: AppKey, spec: AppSpec, *, only_volumes: bool = False
 ) -> Iterator[Overlap]:
     nodes, now, then = Suitability(state.nodes), as_it_runs(state, app), Side(app, spec.services)
-    writers = with_common_volumes(then)
+    yield from shared_volumes(state, nodes, then)
+    if only_volumes:
+        return
     hosts = {rule.host for one in spec.services for rule in one.ingress}
     neighbours = {key.owner for host in hosts for key in state.hosted.get(host, ())}
     is_on_shared = any(map(shared_networks, spec.services))
     for key in sorted(state.apps.keys() - {app}):
-        yield from shared_volumes(state, nodes, writers, key)
-        if key in neighbours and key.environment != app.environment and not only_volumes:
+        if key in neighbours and key.environment != app.environment:
             yield from shared_hosts(now, then, as_it_runs(state, key))
-        if is_on_shared and not only_volumes:
+        if is_on_shared:
             yield from crossing_names(nodes, now, then, as_it_runs(state, key))

@@ -11,12 +11,15 @@ from typing import Final
 from controlplane.api.overlaps.sides import Overlap, Side, named
 from controlplane.state.suitability import Suitability
 from controlplane.state.written_volumes import may_share_node
+from orb.ids import AppKey
 from orb.mentions import mentioned
 from orb.spec import ServiceSpec
 
 _NO_HOST: Final = re.compile("POSTGRES_DB$|_DATABASE$|(DB|USER)_?NAME$|USER$|PASS(WORD)?$")
 """Variables whose value is often the name of the app, but no host."""
 _APART: Final = "`constraints` that keep them on separate nodes"
+_Call = tuple[AppKey, str, str]
+"""The calling app, the name, and the service of the other app that has it."""
 
 
 def shared_networks(service: ServiceSpec) -> set[str]:
@@ -28,33 +31,35 @@ def shared_networks(service: ServiceSpec) -> set[str]:
 def crossing_names(nodes: Suitability, now: Side, then: Side, other: Side) -> Iterator[Overlap]:
     """The names of either app that begin to lead to the other. A new call to a name that does so
     *now* only gets a warning."""
-    if found := [*_calls(nodes, then, other), *_calls(nodes, other, then)]:
-        had = {one.what: one for one in (*_calls(nodes, now, other), *_calls(nodes, other, now))}
-        for one in found:
-            if one.what not in had:
+    if found := dict((*_calls(nodes, then, other), *_calls(nodes, other, then))):
+        had = dict((*_calls(nodes, now, other), *_calls(nodes, other, now)))
+        for call, one in found.items():
+            if call not in had:
                 yield one
-            elif one.is_refused and not had[one.what].is_refused:
+            elif one.is_refused and not had[call].is_refused:
                 yield one._replace(is_refused=False)
 
 
-def _calls(nodes: Suitability, calling: Side, called: Side) -> Iterator[Overlap]:
+def _calls(nodes: Suitability, calling: Side, called: Side) -> Iterator[tuple[_Call, Overlap]]:
     own = {name.lower() for one in calling.services for name in _names(one)}
     holders = [one for one in called.services if shared_networks(one)]
     holders = [one for one in holders if not own.isdisjoint((_hostname(one), one.name.lower()))]
     words = {one.name: _called_by(one) for one in calling.services} if holders else {}
+    numbered = {f"1.{name}" for name in own} & set().union(*words.values())
     for holder in holders:
+        names = ({_hostname(holder)} & own) | ({f"1.{holder.name.lower()}"} & numbered)
         callers = [
             (one, min(both))
-            for one in calling.services
+            for one in (calling.services if names else ())
             if (both := shared_networks(one) & shared_networks(holder))
             and may_share_node(nodes, one.task, holder.task)
         ]
-        hostname, numbered = _hostname(holder), f"1.{holder.name.lower()}"
-        for name in (hostname, numbered) if holder.name.lower() in own else (hostname,):
+        for name in sorted(names):
             seen = [each for each in callers if name in words[each[0].name]]
-            if (name == numbered and seen) or (name in own and callers):
+            if seen or (name in own and callers):
                 network = (seen or callers)[0][1]
-                yield _overlap(name, network, calling, called, holder, is_called=bool(seen))
+                found = _overlap(name, network, calling, called, holder, is_called=bool(seen))
+                yield (calling.key, name, holder.name), found
 
 
 def _overlap(

@@ -1,6 +1,6 @@
 """Volumes that are the same in all environments: external ones, and those of file servers."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from posixpath import normpath
 from typing import NamedTuple
 
@@ -25,31 +25,39 @@ class _Use(NamedTuple):
     is_database: bool
 
 
-def with_common_volumes(side: Side) -> Side:
-    """Only its services that run and write to volumes which others can have too."""
-    running = (one for one in side.services if not is_off(one))
-    return Side(side.key, [one for one in running if any(_uses(one.task))])
-
-
-def shared_volumes(
-    state: State, nodes: Suitability, then: Side, other: AppKey
-) -> Iterator[Overlap]:
-    """The volumes that a service begins to share with the service of its name in *other*. Apps of
+def shared_volumes(state: State, nodes: Suitability, then: Side) -> Iterator[Overlap]:
+    """The volumes that a service begins to share with a service of its name in another app. Apps of
     one environment share them on purpose, or hand them over: only a running database counts."""
-    is_apart = other.environment != then.key.environment
-    for service in then.services:
-        twin, own = (
-            state.services.get(ServiceKey(*one, service.name)) for one in (other, then.key)
-        )
-        if twin is None or not (is_apart or _may_start(state, twin)):
-            continue
-        has_kept = own is not None and (is_apart or not is_off(own.spec))
-        theirs, before = [*_held(state, twin)], [*_held(state, own)] if own and has_kept else []
+    writers = {one.name: one for one in then.services if not is_off(one) and any(_uses(one.task))}
+    for key, theirs in sorted(_of_others(state, then.key, writers).items()):
+        is_apart = key.environment != then.key.environment
+        own = state.services.get(ServiceKey(*then.key, key.service))
+        before = [*_held(state, own)] if own and (is_apart or not is_off(own.spec)) else []
         had = {(use.place, is_refused) for use, is_refused in _meeting(nodes, before, theirs)}
-        for use, is_refused in _meeting(nodes, [*_uses(service.task)], theirs):
+        for use, is_refused in _meeting(nodes, [*_uses(writers[key.service].task)], theirs):
             is_new = had.isdisjoint({(use.place, is_refused), (use.place, True)})
             if is_new and (is_apart or is_refused):
-                yield _overlap(service.name, use.volume, other, is_refused=is_refused)
+                yield _overlap(key.service, use.volume, key.owner, is_refused=is_refused)
+
+
+def _of_others(state: State, app: AppKey, names: Collection[str]) -> dict[ServiceKey, list[_Use]]:
+    """What the services of these *names* hold in other apps. A task holds its volumes until it has
+    ended, which can be long after the release that removes its service."""
+    if not names:
+        return {}
+    found = {
+        key: [*_held(state, service)]
+        for key, service in state.services.items()
+        if key.service in names and key.owner != app
+        if key.environment != app.environment or _may_start(state, service)
+    }
+    for task in state.tasks.values():
+        is_stopping = (
+            task.replica.service in names and task.node and not (task.wanted or task.ended)
+        )
+        if is_stopping and (key := task.replica.owner).owner != app:
+            found.setdefault(key, []).extend(_uses(state.spec_of(task)))
+    return found
 
 
 def _meeting(
@@ -100,7 +108,7 @@ def _overlap(service: str, volume: VolumeSpec, other: AppKey, *, is_refused: boo
     if is_refused:
         remedy = (
             f"two databases on one volume destroy it: {remedy}. To take the data over, first "
-            f"remove {named(other, service)}, and let that release end: the volume stays"
+            f"remove {named(other, service)}, and wait until it has stopped: the volume stays"
         )
     what = f"{service} shares the volume {volume.name} with {named(other, service)}"
     return Overlap(what, remedy, is_refused)
