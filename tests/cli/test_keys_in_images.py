@@ -4,8 +4,11 @@ import shutil
 
 import pytest
 
+from cli.build import Builder, keep_keys_out
 from cli.certificate_folder import authority_in, ensure
 from cli.keys_in_images import exclude_keys
+from orb.manifest.build_spec import BuildSpec
+from orb.manifest.diagnostics import Place
 from orb.tls import Identity
 from tests.manifest.loading import loaded
 
@@ -99,3 +102,10 @@ def test_a_build_excludes_the_key_of_a_pipeline(project, monkeypatch, before, ad
     monkeypatch.setenv("ORB_CERTS", "ci")
     exclude_keys(project)
     assert ignored.read_text().splitlines() == [*before.splitlines(), *added]
+
+
+def test_each_build_does_it_for_keys_and_plans(project):
+    init(project / "certs")
+    (project / "a.plan").write_text('{"kind": "orb-plan"}')
+    keep_keys_out(BuildSpec(place=Place("compose.yaml"), context=str(project)), Builder.OLD)
+    assert (project / ".dockerignore").read_text().splitlines() == [*KEYS, "a.plan"]

@@ -30,8 +30,8 @@ def test_the_follower_gets_the_next_one() -> None:
     assert away.machine.rows == leader.machine.rows
 
 
-def test_a_backup_in_its_place_stays_whole_and_a_restart_serves_the_follower() -> None:
-    world = World(1, 3)
+def with_older_backup(world: World) -> tuple[Host, Host, Host, dict[str, bytes]]:
+    """The leader, a stopped follower that needs its snapshot, the third, and a backup."""
     world.run(5.0)
     leader = leader_of(world)
     away, other = others(world, leader)
@@ -40,6 +40,12 @@ def test_a_backup_in_its_place_stays_whole_and_a_restart_serves_the_follower() -
     backup = data_files(leader.disk)
     write(world, 100)
     world.run(40.0)
+    return leader, away, other, backup
+
+
+def test_a_backup_in_its_place_stays_whole_and_a_restart_serves_the_follower() -> None:
+    world = World(1, 3)
+    leader, away, other, backup = with_older_backup(world)
     put_in_place(leader.disk, backup)
     away.start()
     world.run(3.0)
@@ -112,14 +118,8 @@ def test_the_transfer_begins_again_if_the_new_file_is_shorter_than_the_part_that
 @pytest.mark.parametrize("has_backup", [False, True], ids=["emptied", "a backup in its place"])
 def test_a_leader_without_any_file_serves_the_follower_that_it_needs(has_backup, waiting) -> None:
     world = World(1, 3)
-    world.run(5.0)
-    leader = leader_of(world)
-    away, other = others(world, leader)
-    away.crash()
-    write(world, 100)
-    backup = data_files(leader.disk) if has_backup else {}
-    write(world, 100)
-    world.run(40.0)
+    leader, away, other, backup = with_older_backup(world)
+    backup = backup if has_backup else {}
     other.crash()
     for _ in range(waiting):
         world.propose(leader)
@@ -153,3 +153,22 @@ def test_that_snapshot_does_not_hide_the_loss_of_entries_that_came_after_it() ->
 
     with pytest.raises(StorageDamaged):
         loaded(leader.disk)
+
+
+def test_a_backup_that_comes_while_a_purge_waits_for_a_commit_is_kept() -> None:
+    world = World(1, 3)
+    leader, away, other, backup = with_older_backup(world)
+    other.crash()
+    world.propose(leader)
+    away.disk.full = True
+    away.start()
+    leader.machine.forgotten_at = leader.machine.applied
+    world.run(40.0)
+    assert leader.server._closed_at > leader.server.last_applied
+    put_in_place(leader.disk, backup)
+
+    away.disk.full = False
+    world.run(80.0)
+
+    assert away.machine.rows == leader.machine.rows
+    assert kept_files(leader.disk) == backup

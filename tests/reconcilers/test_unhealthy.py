@@ -46,6 +46,7 @@ from tests.factories import (
     a_volume,
 )
 from tests.reconcilers.settling import Toy, failed
+from tests.test_leader import ManualClock
 
 LATER = Millis(NOW + 2 * TRIAL_MS)
 CHECK = Healthcheck(test=("CMD-SHELL", "wget -qO- http://db:5432/"))
@@ -404,3 +405,18 @@ def test_a_database_with_unsaved_changes_runs_on(image, mounts, done, expected) 
     assert ended(state, 1) == expected
     [view] = services(a_look(state), Filter())
     assert view.message.endswith("`orbctl restart shop.web` replaces it") == (not expected)
+
+
+@pytest.mark.parametrize("jump_ms", [-3_600_000, 3_600_000])
+def test_it_has_that_time_whichever_way_the_clock_jumps(jump_ms: int) -> None:
+    web = a_service(spec=a_service_spec(replicas=1, task=a_task_spec(mounts=(a_volume(),))))
+    state, clock, seen = a_state(web, was_ready(1)), ManualClock(), []
+    node, unhealthy = state.nodes[NodeName("n1")], Unhealthy(state, lambda _: None)
+    state.nodes[node.name] = replace(node, facts=replace(node.facts, disk_full=True))
+    unhealthy.heard([replace(a_report(1), unhealthy=True)], unhealthy.read(clock))
+    unhealthy.look(unhealthy.read(clock))
+    state.nodes[node.name], clock.jumped_ms = node, jump_ms
+    for seconds in (70, 10):
+        clock.freeze(seconds)
+        seen.append(unhealthy.look(unhealthy.read(clock)))
+    assert seen == [[], ["n1"]]
