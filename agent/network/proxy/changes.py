@@ -4,7 +4,7 @@ Pure.
 An unwanted server gets no new requests, and is deleted once it is idle.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -12,8 +12,10 @@ from agent.network.parts import Layout, Place, Server
 from agent.network.proxy import sticky_sessions as sticky
 
 SLOW_START: Final = "slowstart 5s"
+CHANCES: Final = 3
 CHECK: Final = (
-    f"check fall 3 rise 1 fastinter 700 downinter 500 on-marked-down shutdown-sessions {SLOW_START}"
+    f"check fall {CHANCES} rise 1 fastinter 700 downinter 500 "
+    f"on-marked-down shutdown-sessions {SLOW_START}"
 )
 """The health check settings of a server. After three failures its requests are ended, and
 repeatable ones go elsewhere. A dead machine is detected after 4.4 s at the earliest: by then its
@@ -165,13 +167,13 @@ def _added(backend: str, server: Server, layout: Layout) -> Iterator[Order]:
         yield _trusted(name)
 
 
-def after_start(layout: Layout) -> Iterator[Order]:
-    """The commands for a new worker. Only servers without an alternative get three checks at once:
-    among several, it should soon leave out one that was dead before."""
+def after_start(layout: Layout, healthy: Collection[tuple[str, str]]) -> Iterator[Order]:
+    """The commands for a new worker. Servers get three checks at once if they were *healthy* in the
+    former one, or have no alternative. It should soon leave out the others, which may be dead."""
     for name, backend in layout.backends.items():
-        if len(backend.servers) == 1:
-            checked = (one for one in backend.servers.values() if one.is_checked)
-            yield from (_trusted(f"{name}/{one.name}") for one in checked)
+        for one in backend.servers.values():
+            if one.is_checked and (len(backend.servers) == 1 or (name, one.name) in healthy):
+                yield _trusted(f"{name}/{one.name}")
 
 
 def _trusted(name: str) -> Order:

@@ -313,7 +313,7 @@ class Haproxy:
     async def _reload(self, text: str, layout: Layout) -> None:
         await self._process.check(text)
         self._check_places(text)
-        before = self._process.good
+        before, healthy = self._process.good, await self._workers.healthy()
         self._process.use(text)
         try:
             processes = await self._process.reload()
@@ -326,7 +326,7 @@ class Haproxy:
         self._process.is_good(text)
         self._running_shape, self._bound = texts.shape_of(text), texts.binds_of(text)
         await self._process.held.take()
-        await self._workers.started(processes.workers[0], layout)
+        await self._workers.started(processes.workers[0], layout, healthy)
 
     def _check_places(self, text: str) -> None:
         """Raise ProxyFailure if another program has a place: HAProxy would block for 2 s."""

@@ -11,6 +11,7 @@ from typing import Final
 from agent.network.base import ProxyFailure
 from agent.network.layout import TCP_END, Layout, task_of
 from agent.network.proxy import changes
+from agent.network.proxy.busy_servers import Key, read_rows
 from agent.network.proxy.changes import Worker
 from agent.network.proxy.process import HaproxyProcess
 from agent.network.proxy.socket import Processes
@@ -58,10 +59,27 @@ class Workers:
         for pid in self.known.keys() - {*processes.all_workers}:
             del self.known[pid]
 
-    async def started(self, pid: int, layout: Layout) -> None:
+    async def healthy(self) -> frozenset[Key]:
+        """The servers that have not failed their last check in the worker that accepts connections.
+        None if it does not answer: a reload may repair that."""
+        master = self._process.socket
+        try:
+            pids = (await master.processes()).workers
+            answers = await master.ask([f"@!{pid} show stat -1 4 -1" for pid in pids])
+        except ProxyFailure as failure:
+            log.warning("HAProxy does not tell which servers are healthy", why=failure)
+            return frozenset()
+        return frozenset(
+            key
+            for answer in answers
+            for key, row in read_rows(answer).items()
+            if not row.is_down and (not row.check or row.chances >= changes.CHANCES)
+        )
+
+    async def started(self, pid: int, layout: Layout, healthy: Collection[Key] = ()) -> None:
         """Record a worker that has just started with the file of *layout*."""
         self.known[pid] = changes.of_file(layout)
-        if orders := list(changes.after_start(layout)):
+        if orders := list(changes.after_start(layout, healthy)):
             try:
                 await self._process.socket.order(pid, orders)
             except ProxyFailure as failure:  # it runs with this layout all the same

@@ -221,6 +221,7 @@ def test_a_new_server_is_not_down_after_one_failed_check(tmp_path: Path) -> None
         await bench.proxy.put(bench.layout(1))
         await patiently(bench.answers, 20)
         assert await chances(bench, bench.layout(1, 2)) == {3}
-        assert await chances(bench, bench.layout(2, others=1)) == {3}
+        assert await chances(bench, bench.layout(1, 2, others=1)) == {3}
+        assert await chances(bench, bench.layout(2, others=2)) == {3}
 
     with_bench(tmp_path, story)
