@@ -19,6 +19,15 @@ _OF_ONE_TASK: Final = re.compile(r"\.Task\.(ID|Name)\b")
 _OF_POSTGRES: Final = re.compile(r"/var/lib/(postgresql|pgsql)(/\d+(/\w+)?)?(/data)?|.*/pgdata")
 """Where packages and images of PostgreSQL have its files."""
 _IN_MEMORY: Final = frozenset({"redis", "valkey", "keydb", "dragonfly"})
+_IN_MEMORY_SERVER: Final = re.compile(
+    r"(?:^|[;&\n]|(?<!/)/|(?:-e?c|exec|--|\.sh) ) *(redis|valkey|keydb)(-stack)?-server(?![^\s;&])"
+)
+"""Its program in the place of a command: as an argument, it is a host name."""
+_IN_MEMORY_CLIENT: Final = re.compile(r"\b(redis|valkey|keydb)-cli\b")
+_OTHER_HOST: Final = re.compile(
+    r"\s-[hu]\s(?!\S*(localhost|127\.0\.0\.1|::1|hostname))", re.IGNORECASE
+)
+"""The option with which that client calls another container."""
 _OF_CLIENTS: Final = frozenset(
     {
         *("api", "app", "backend", "code", "commander", "consumer", "exporter", "express"),
@@ -140,9 +149,14 @@ def _is_of_server(image: str, folder: str, target: str, pgdata: str) -> bool:
 
 def keeps_changes_in_memory(task: TaskSpec) -> bool:
     """Whether it is a database that saves confirmed changes only now and then, so that a kill loses
-    them. Others write a log first."""
+    them. Others write a log first. An image with another name shows it by its command or check."""
     words = re.split("[-_]", repository_of(task.container.image).rpartition("/")[2])
-    return not _IN_MEMORY.isdisjoint(words) and words[-1] not in _OF_CLIENTS
+    if not _IN_MEMORY.isdisjoint(words) and words[-1] not in _OF_CLIENTS:
+        return True
+    started = " ".join((*(task.container.entrypoint or ()), *(task.container.command or ())))
+    check = " ".join(task.healthcheck.test) if task.healthcheck else ""
+    asks_itself = _IN_MEMORY_CLIENT.search(check) and not _OTHER_HOST.search(check)
+    return bool(asks_itself or _IN_MEMORY_SERVER.search(started))
 
 
 def _is_known(image: str) -> bool:

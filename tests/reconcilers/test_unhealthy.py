@@ -407,6 +407,30 @@ def test_a_database_with_unsaved_changes_runs_on(image, mounts, done, expected) 
     assert view.message.endswith("`orbctl restart shop.web` replaces it") == (not expected)
 
 
+@pytest.mark.parametrize(
+    ("command", "check", "expected"),
+    [
+        ("redis-server --appendonly yes", "true", []),
+        ("/usr/bin/valkey-server", "true", []),
+        ("", "redis-cli -a secret ping", []),
+        ("", "redis-cli -h 127.0.0.1 ping", []),
+        ("", "redis-cli -h $(hostname) ping", []),
+        ("", "redis-cli -u redis://:secret@localhost ping", []),
+        ("", "redis-cli -h cache ping", [1]),
+        ("", "redis-cli -u redis://cache ping", [1]),
+        ("worker --broker redis://redis-server:6379", "true", [1]),
+        ("worker --host=redis-server", "true", [1]),
+        ("worker --host redis-server", "true", [1]),
+        ("sh -c chown redis /data && exec redis-server", "true", []),
+    ],
+)
+def test_so_does_one_in_an_image_of_another_name(command, check, expected) -> None:
+    task = a_task_spec(mounts=(a_volume(),), healthcheck=Healthcheck(test=("CMD-SHELL", check)))
+    task = replace(task, container=replace(task.container, command=tuple(command.split())))
+    state = a_state(a_service(spec=a_service_spec(replicas=1, task=task)), was_ready(1))
+    assert ended(state, 1) == expected
+
+
 @pytest.mark.parametrize("jump_ms", [-3_600_000, 3_600_000])
 def test_it_has_that_time_whichever_way_the_clock_jumps(jump_ms: int) -> None:
     web = a_service(spec=a_service_spec(replicas=1, task=a_task_spec(mounts=(a_volume(),))))
