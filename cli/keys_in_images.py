@@ -7,6 +7,7 @@ from pathlib import Path
 from posixpath import normpath, realpath
 from typing import Final
 
+from cli.build_context_search import find
 from cli.contexts import all_contexts
 from cli.image_exclusions import IGNORE_FILE, exclude_file
 from orb.certificate_files import is_of_init
@@ -32,13 +33,12 @@ def exclude_keys(context: Path, dockerfile: str = "") -> None:
 
 
 def _keys_in(root: Path) -> Iterator[Path]:
-    """Patterns for those at its top, one level down, and beside the certificate of a context."""
+    """Patterns for those that a search finds, and those beside the certificate of a context."""
     named = (os.environ.get("ORB_CERTS"), *(each.certificates for each in all_contexts()))
     used = (Path(realpath(one)) for one in named if one)
     inside = [one for one in used if one.is_relative_to(root)]
     folders = [root, *(one.parent.parent for one in inside if one.parent.name == "users")]
-    with suppress(OSError):  # then the builder cannot read it either
-        folders += sorted(one.parent for kind in _KINDS for one in root.glob(f"*/{kind}"))
+    folders += (one.parent for one in find(root, lambda name: name in _KINDS))
     for folder in (one for one in dict.fromkeys(folders) if one.is_relative_to(root)):
         with suppress(OSError):
             if is_of_init(folder):

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
+from cli.build_context_search import find
 from cli.image_exclusions import exclude_file
 from orb.saved_plans import begins_as_plan
 
@@ -16,12 +17,11 @@ def exclude_plans(context: Path, dockerfile: str = "") -> None:
 
 
 def _plans_in(root: Path) -> Iterator[Path]:
-    """Those at its top, in the current folder, and `*.plan` one level down. A whole context can be
-    too large to search."""
+    """Those at its top and in the current folder under any name, and `*.plan` elsewhere."""
     with suppress(OSError):  # then the builder cannot read it either
         here = Path.cwd()
         nearby = here.iterdir() if here.is_relative_to(root) else ()
-        for path in (*root.iterdir(), *nearby, *root.glob("*/*.plan")):
+        for path in (*root.iterdir(), *nearby, *find(root, lambda name: name.endswith(".plan"))):
             with suppress(OSError):
                 if not path.is_symlink() and begins_as_plan(path):
                     yield path

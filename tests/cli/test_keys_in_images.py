@@ -39,6 +39,7 @@ def test_git_ignores_only_a_folder_that_has_nothing_else(project):
     ("folder", "before", "added"),
     [
         ("certs", "", KEYS),
+        ("deploy/prod/certs", "", [f"deploy/prod/{one}" for one in KEYS]),
         ("certs", "*.pem\n!certs/ca/ca.pem\n", KEYS),
         (".", "", ["ca/ca-key.pem", "nodes/*/key.pem", "users/*/key.pem"]),
         ("certs", "certs\n", []),
