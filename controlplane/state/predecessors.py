@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from controlplane.state import claims, diffs
+from controlplane.state.changed_work import would_repeat
 from controlplane.state.former_revisions import data_of, last_done, outgoing, successors
 from controlplane.state.idle_work import is_idle_work
 from controlplane.state.tables import Service, State
@@ -26,7 +27,13 @@ def still_serving(
     found = list(_predecessors(state, app, number, spec))
     going = {**outgoing(state, app, number, spec), **{old.name: old for old, _ in found}}
     services = [state.services[ServiceKey(*app, name)] for name in going]
-    going |= {one.spec.name: one.spec for one in services if is_idle_work(state, one)}
+    good = last_done(state, app, number)
+    going |= {
+        one.spec.name: one.spec
+        for one in services
+        if is_idle_work(state, one)
+        or (good and would_repeat(state, good, one, going[one.spec.name]))
+    }
     return claims.staying(state, app, spec, going), {old.name: new.name for old, new in found}
 
 

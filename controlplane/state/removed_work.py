@@ -1,12 +1,14 @@
 """Remembers completed or failed work that a release has removed, so that going back does not repeat
-it: it may have been a task that empties a database or restores a dump."""
+it: it may have been a task that empties a database or restores a dump. Going back also removes
+`changed_work`."""
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from itertools import pairwise
 from typing import Final
 
-from controlplane.state import counts, diffs, externals, release_tasks
+from controlplane.state import changed_work, counts, diffs, externals, release_tasks
+from controlplane.state.changed_work import is_server
 from controlplane.state.former_revisions import is_off
 from controlplane.state.idle_work import has_run_and_is_idle, is_idle_work
 from controlplane.state.last_uses import has_completed
@@ -14,7 +16,7 @@ from controlplane.state.tables import Release, Service, State
 from orb.combined_specs import limited, needed_by
 from orb.ids import AppKey, ServiceKey
 from orb.lifecycle import ReleaseStatus
-from orb.spec import AppSpec, RestartCondition, ServiceSpec
+from orb.spec import AppSpec
 
 STAYS_REMOVED_RULES: Final = 3
 """Since these rules, an undo or rollback leaves out finished work that was removed since."""
@@ -30,10 +32,21 @@ def remember(state: State, number: int, service: Service) -> None:
     ended."""
     if state.rules < STAYS_REMOVED_RULES:
         return
-    if release_tasks.has_completed(state, service) or has_run_and_is_idle(state, service):
-        kept = state.releases[service.key.owner]
+    kept = state.releases[service.key.owner]
+    then = kept.get(kept[number].restores)
+    has_ended = release_tasks.has_completed(state, service) or has_run_and_is_idle(state, service)
+    if has_ended or (then is not None and _was_changed(state, then, service.key.service)):
         names = (*kept[number].removed_work, service.key.service)
         kept[number] = replace(kept[number], removed_work=names)
+
+
+def _was_changed(state: State, then: Release, name: str) -> bool:
+    """Whether it is work that had completed in the release *then*, and does something else now."""
+    service, old = (
+        state.services.get(ServiceKey(*then.app, name)),
+        diffs.by_name(then.spec).get(name),
+    )
+    return bool(service and old and changed_work.would_repeat(state, then, service, old))
 
 
 def remember_earlier(state: State) -> None:
@@ -53,6 +66,7 @@ def left_out(state: State, then: Release, spec: AppSpec, named: _Named | None = 
     If only *named* services return, these stay."""
     known = diffs.by_name(spec)
     work = set(_returning(state, then, spec, named or {}))
+    work |= set() if named else changed_work.among(state, then, spec)
     work |= set(_idle_users(state, then.app, spec, work)).difference(named or ())
     staying = _required_by(known.keys() - work, spec)
     if not staying or len(staying) == len(known):
@@ -66,7 +80,7 @@ def _idle_users(state: State, app: AppKey, spec: AppSpec, work: set[str]) -> Ite
     known = diffs.by_name(spec)
     for name in state.apps[app].outgoing if work else ():
         service = state.services.get(ServiceKey(*app, name))
-        if name not in known or service is None or _is_server(known[name]):
+        if name not in known or service is None or is_server(known[name]):
             continue
         if is_idle_work(state, service) and not work.isdisjoint(needed_by([name], known)):
             yield name
@@ -81,7 +95,7 @@ def _returning(state: State, then: Release, spec: AppSpec, named: _Named) -> lis
             removed |= work.intersection(needed_by([name], diffs.by_name(source.spec)))
     gone = {name for name in removed if ServiceKey(*then.app, name) not in state.services}
     gone |= removed.intersection(_being_removed(state, then))
-    return [one.name for one in spec.services if one.name in gone and not _is_server(one)]
+    return [one.name for one in spec.services if one.name in gone and not is_server(one)]
 
 
 def _last_with(state: State, then: Release, name: str) -> Release:
@@ -103,7 +117,7 @@ def _required_by(names: Iterable[str], spec: AppSpec) -> frozenset[str]:
 def would_repeat(state: State, then: Release, name: str) -> bool:
     """Whether more replicas of the service, as it was *then*, may repeat completed work."""
     spec, ends = diffs.by_name(then.spec)[name], _completions(state, then, name)
-    return not _is_server(spec) and (spec.is_job or not ends or any(ends))
+    return not is_server(spec) and (spec.is_job or not ends or any(ends))
 
 
 def left_off(state: State, then: Release, now: Release, spec: AppSpec) -> AppSpec:
@@ -115,7 +129,7 @@ def left_off(state: State, then: Release, now: Release, spec: AppSpec) -> AppSpe
     going = (state.services[key].spec for key in keys if key in state.services)
     has = replace(now.spec, services=(*now.spec.services, *going))
     known, off = diffs.by_name(spec), {one.name for one in has.services if is_off(one)}
-    work = (one for one in spec.services if one.name in off and not _is_server(one))
+    work = (one for one in spec.services if one.name in off and not is_server(one))
     done = {one.name for one in work if one.is_job or any(_completions(state, then, one.name))}
     return counts.taken_from(has, spec, done - _required_by(known.keys() - done, spec))
 
@@ -145,13 +159,6 @@ def _being_removed(state: State, then: Release) -> Iterator[str]:
             yield name
 
 
-def _is_server(spec: ServiceSpec) -> bool:
-    """Whether this version is meant to keep running, even if it or a later one has ended."""
-    restarts = spec.restart.condition is RestartCondition.ANY and not spec.may_finish
-    serves = bool(spec.ingress) or any(port.published for port in spec.task.ports)
-    return not spec.is_job and (restarts or serves)
-
-
 def notes(state: State, then: Release, spec: AppSpec, named: _Named) -> Iterator[str]:
     """Messages about the work of *then* that *spec* leaves out, or repeats if not *named*."""
     known = diffs.by_name(spec)
@@ -161,19 +168,30 @@ def notes(state: State, then: Release, spec: AppSpec, named: _Named) -> Iterator
     for name in _missing(then, spec):
         number = _last_with(state, then, name).number
         how = f"`orbctl undo {then.app.app} {name} {number}` runs it again"
-        yield f"{name} is left out: it had ended before it was removed; {how}"
+        is_changed = name in diffs.by_name(
+            state.releases[then.app][state.apps[then.app].release].spec
+        )
+        why = (
+            "its former version has run already"
+            if is_changed
+            else "it had ended before it was removed"
+        )
+        yield f"{name} is left out: {why}; {how}"
 
 
 def note_of_rollback(state: State, then: Release, spec: AppSpec, option: str = "") -> str:
     """The same as the end of a message about a rollback; empty if no work is left out. The
     *option* selects the environment."""
-    names = sorted(_removed_since(state, then).intersection(_missing(then, spec)))
+    removed = _removed_since(state, then)
+    names = [
+        one for one in _missing(then, spec) if one in removed or _was_changed(state, then, one)
+    ]
     if not names:
         return ""
     more = f" and {len(names) - NAMES_MAX} more" if names[NAMES_MAX:] else ""
     undo = f"orbctl undo {then.app.app} {names[0]} {then.number}{option}"
     return (
-        f"; the rollback leaves out finished work that was removed: {', '.join(names[:NAMES_MAX])}"
+        f"; the rollback leaves out finished work: {', '.join(names[:NAMES_MAX])}"
         f"{more} (`{undo}` runs {names[0]} again)"
     )
 

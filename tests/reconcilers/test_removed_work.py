@@ -96,8 +96,7 @@ def test_the_failed_release_and_status_name_what_a_rollback_leaves_out() -> None
     do(toy.state, RollBack(app=SHOP, number=2, cause="web/1 died"))
     toy.run(60)
     note = (
-        "; the rollback leaves out finished work that was removed: seed "
-        "(`orbctl undo shop seed 1` runs seed again)"
+        "; the rollback leaves out finished work: seed (`orbctl undo shop seed 1` runs seed again)"
     )
     assert (toy.state.releases[SHOP][2].message, status(a_look(toy.state), Filter()).rollouts) == (
         f"web/1 died{note}",

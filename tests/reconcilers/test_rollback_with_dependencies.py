@@ -105,7 +105,8 @@ def test_a_service_that_is_down_does_not_wait_for_work_on_a_removed_node(last):
     shop = Shop().apply(*app("migrate:x:1", "1", "1")).play(["forget"])
     shop.apply(*app("migrate::1", "2", "crashes"))
     closed = [key.service for key, one in shop.toy.state.services.items() if not one.is_open]
-    assert (shop.serving(), closed) == ({"web": "1"}, ["seed"])
+    waiting = ["seed"] if last == "seed" else []  # else nothing needs it, and it is left out
+    assert (shop.serving(), closed) == ({"web": "1"}, waiting)
     assert (shop.play(["join"]).toy.release(), shop.wrong) == ((3, ReleaseStatus.DONE, ""), [])
 
 

@@ -1,0 +1,114 @@
+"""Going back does not run the former version of a tool again, such as the restore of a dump."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.api.look import Filter
+from controlplane.api.status import status
+from controlplane.state.commands import RollBack, UndoRelease
+from orb.lifecycle import ReleaseStatus, TaskState
+from orb.spec import Condition, Dependency, RestartCondition
+from orb.work import Report
+from tests.api.looks import a_look
+from tests.factories import a_service_spec
+from tests.reconcilers.settling import Toy, failed
+from tests.reconcilers.test_removed_work import JOB, SEED, SHOP, WEB, images
+
+RETRIED = replace(SEED, restart=replace(SEED.restart, condition=RestartCondition.ON_FAILURE))
+TOOLS = pytest.mark.parametrize("tool", [SEED, JOB, RETRIED], ids=["once", "job", "on-failure"])
+
+
+def restoring(tool, dump, image="app:v1"):
+    container = replace(tool.task.container, command=("restore", dump), image=image)
+    return replace(tool, task=replace(tool.task, container=container))
+
+
+class Shop(Toy):
+    """A dump named `typo` is missing, and one named `huge` takes for ever."""
+
+    def __init__(self, *releases):
+        super().__init__(behaviour=self._behave)
+        self._runs = {}
+        for services in releases:
+            self.apply_app(*services)
+            self.run(120)
+
+    def _behave(self, task):
+        if task.replica.service != "seed":
+            return None
+        _, dump = self.state.spec_of(task).container.command
+        self._runs[task.id] = dump
+        if dump in {"typo", "huge"}:
+            return failed(task) if dump == "typo" else None
+        return Report(task=task.id, state=TaskState.STOPPED, exit_code=0, container_id="c")
+
+    @property
+    def restored(self):
+        return [dump for dump in self._runs.values() if dump != "typo"]
+
+
+@TOOLS
+def test_a_tool_that_fails_does_not_repeat_its_last_run(tool):
+    shop = Shop([restoring(tool, "may"), WEB], [restoring(tool, "typo"), WEB])
+    assert (shop.restored, shop.release()) == (["may"], (3, ReleaseStatus.DONE, ""))
+    note = (
+        "; the rollback leaves out finished work: seed (`orbctl undo shop seed 1` runs seed again)"
+    )
+    assert shop.state.releases[SHOP][2].message.endswith(note)
+    assert status(a_look(shop.state), Filter()).rollouts == (
+        f"shop: release 3 returned to release 1 because release 2 failed{note}",
+    )
+
+
+@TOOLS
+def test_an_undo_repeats_it_only_if_it_is_named(tool):
+    shop = Shop([restoring(tool, "may"), WEB], [restoring(tool, "june"), WEB])
+    assert shop.do(UndoRelease(app=SHOP)).details[-1] == (
+        "seed is left out: its former version has run already; "
+        "`orbctl undo shop seed 1` runs it again"
+    )
+    shop.run(120)
+    assert shop.restored == ["may", "june"]
+    shop.do(UndoRelease(app=SHOP, to=1, services=("seed",)))
+    shop.run(120)
+    assert shop.restored == ["may", "june", "may"]
+
+
+@TOOLS
+def test_nor_does_a_rollback_while_it_runs_or_a_later_undo(tool):
+    shop = Shop([restoring(tool, "may"), WEB])
+    shop.apply_app(restoring(tool, "huge"), a_service_spec(replicas=1, image="app:v2"))
+    shop.run(2)
+    shop.do(RollBack(app=SHOP, number=2, cause="web/1 died"))
+    shop.run(120)
+    shop.do(UndoRelease(app=SHOP, to=1))
+    shop.run(120)
+    assert (shop.restored, images(shop)) == (["may", "huge"], {"web": "app:v1"})
+
+
+@pytest.mark.parametrize("required", [True, False])
+def test_a_step_that_a_service_depends_on_runs_again(required):
+    need = Dependency(service="seed", condition=Condition.COMPLETED, required=required)
+    web = replace(WEB, depends_on=(need,))
+    shop = Shop([restoring(SEED, "may"), web], [restoring(SEED, "june"), web])
+    shop.do(UndoRelease(app=SHOP))
+    shop.run(120)
+    assert shop.restored == ["may", "june", "may"]
+
+
+def test_so_does_the_same_work_of_a_former_image():
+    shop = Shop([restoring(SEED, "may"), WEB], [restoring(SEED, "may", "app:v2"), WEB])
+    shop.do(UndoRelease(app=SHOP))
+    assert images(shop) == {"seed": "app:v1", "web": "app:v1"}
+
+
+@pytest.mark.parametrize("tool", [SEED, RETRIED])
+@pytest.mark.parametrize("after", ["typo", "june"])
+def test_a_worker_returns(tool, after):
+    shop = Shop([restoring(tool, "huge"), WEB], [restoring(tool, after), WEB])
+    if shop.release()[0] == 2:
+        shop.do(UndoRelease(app=SHOP))
+        shop.run(120)
+    running = [shop.state.spec_of(task) for task in shop.state.tasks.values() if task.wanted]
+    assert {spec.container.command for spec in running} == {None, ("restore", "huge")}
