@@ -2,6 +2,7 @@
 
 from typing import Final, NamedTuple
 
+from controlplane.reconcilers import slow_dependencies
 from controlplane.reconcilers.quitting import ends_unlike_before
 from controlplane.reconcilers.replica_tasks import (
     Place,
@@ -112,7 +113,9 @@ def _has_tried_enough(survey: Survey, release: Release, place: Place) -> bool:
     began_at = release.status_since if is_tried else release.at
     is_old_enough = survey.now - began_at >= FAILED_AFTER_MS
     if tries >= FAILURES_OF_A_RELEASE_MAX and is_old_enough and not has_just_run_long(place):
-        return True
+        has_had_a_chance = last.created_at > slow_dependencies.started_at(survey, service)
+        if has_had_a_chance:
+            return True
     is_work = service.spec.is_job or bool(last.fails_as) or is_awaited(survey.state, service)
     is_work = is_work or is_one_time(survey.state, service.spec, last)
     was_interrupted = is_work and last.created_at >= began_at  # that is not among its failures

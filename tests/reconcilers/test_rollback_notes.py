@@ -48,7 +48,7 @@ def test_the_failure_of_a_client_names_the_database_that_stays_down(rules, note)
     shop.toy.apply_app(api, server("db:x:1", "hangs", image="db:2"))
     shop.toy.state.rules = rules
     shop.toy.run(60, 5_000)
-    why = f"shop: release 2 has failed: api/1 failed 3 times, last on n1: exit code 1{note}"
+    why = f"shop: release 2 has failed: api/1 failed 6 times, last on n2: exit code 1{note}"
     assert (status(shop.play(["wait"])), shop.serving()) == ([why], {})
     shop.toy.do(UndoRelease(app=SHOP, to=1))
     assert shop.play(["wait"]).serving() == {"api": "1", "db": "1"}
