@@ -29,7 +29,7 @@ from agent.session_parts import SessionParts
 from agent.store import Store
 from agent.worker import Worker
 from orb.clock import Clock
-from orb.concurrency import run_until_set
+from orb.concurrency import run_beside, run_until_set
 from orb.logs import Logger
 from orb.work import MESSAGE_CHARACTERS_MAX, NodeFacts, Usage
 
@@ -38,6 +38,8 @@ FACTS_RETRY_MS: Final = 1_000
 RUNTIME_WAIT_MS: Final = 3_000
 """A starting agent waits this long for each first answer of its runtime. Then it connects with what
 the last agent knew: servers replace the tasks of a node that is silent for 15 s."""
+SILENT_AFTER_MS: Final = 15_000
+"""A runtime that has not told its facts for so long counts as not answering."""
 
 LastFacts = Callable[[], Awaitable[NodeFacts | None]]
 
@@ -245,7 +247,7 @@ class _Machine:
             async with asyncio.timeout(RUNTIME_WAIT_MS / 1000):
                 facts = await self._source.read()
         except (RuntimeFailure, TimeoutError) as failure:
-            why = str(failure) or f"no answer within {RUNTIME_WAIT_MS / 1000:g} s"
+            why = str(failure) or _no_answer(RUNTIME_WAIT_MS)
             self._note_trouble(why[:MESSAGE_CHARACTERS_MAX])
             facts = last
         self._update(facts)
@@ -254,16 +256,24 @@ class _Machine:
         """Read the facts; wait until the runtime answers."""
         while True:
             try:
-                facts = await self._source.read()
+                facts = await run_beside(self._source.read(), self._notice_silence())
             except RuntimeFailure as failure:
-                self._note_trouble(str(failure)[:MESSAGE_CHARACTERS_MAX])
-                if self._facts is not None:
-                    self._facts = self._publish(self._facts)
+                self._tell_trouble(str(failure)[:MESSAGE_CHARACTERS_MAX])
                 await self._clock.sleep(FACTS_RETRY_MS / 1000)
             else:
                 self._note_trouble("")
                 self._update(facts)
                 return
+
+    async def _notice_silence(self) -> None:
+        """A call to a frozen engine fails only after a minute."""
+        await self._clock.sleep(SILENT_AFTER_MS / 1000)
+        self._tell_trouble(self.trouble or _no_answer(SILENT_AFTER_MS))
+
+    def _tell_trouble(self, trouble: str) -> None:
+        self._note_trouble(trouble)
+        if self._facts is not None:
+            self._facts = self._publish(self._facts)
 
     def _update(self, facts: NodeFacts) -> None:
         """Replace the facts, and add what only the agent knows."""
@@ -295,3 +305,7 @@ class _Machine:
         while True:
             await self._clock.sleep((FACTS_RETRY_MS if self.trouble else FACTS_EVERY_MS) / 1000)
             await self.read()
+
+
+def _no_answer(ms: int) -> str:
+    return f"the engine does not answer within {ms / 1000:g} s"

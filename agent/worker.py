@@ -20,7 +20,7 @@ from agent.store import Kept, Store
 from agent.task_reports import Lacks, recalled
 from orb.clock import Clock
 from orb.colocation import VOLUMES_FROM, joined_by
-from orb.concurrency import run_until_set
+from orb.concurrency import run_beside, run_until_set
 from orb.ids import ReplicaKey, ServiceKey, TaskId
 from orb.lifecycle import Desired, TaskState
 from orb.logs import Logger
@@ -30,6 +30,8 @@ LOOK_EVERY_MS: Final = 10_000
 """The longest time between two listings, because events may get lost."""
 LOOK_GAP_MS: Final = 50
 """The shortest time between two listings: the second one sees everything in between."""
+SLOW_LISTING_MS: Final = 4_000
+"""While a listing takes longer, the processes of the containers are checked at this interval."""
 RUNNER_AGAIN_MS: Final = 5_000
 """The wait before a runner that failed by a bug of the agent is restarted."""
 
@@ -313,7 +315,7 @@ class Worker:
         wait = RETRY_FIRST_MS
         while True:
             try:
-                listed = await self._runtime.list()
+                listed = await run_beside(self._runtime.list(), self._watch_processes())
             except RuntimeFailure as failure:
                 log.warning("cannot list containers", why=failure)
             except Exception as error:  # noqa: BLE001 - the agent needs this list to start
@@ -321,11 +323,20 @@ class Worker:
             else:
                 self._processes.note(listed)
                 return listed
-            for runner in self._runners.values():
-                if runner.is_watching and (gone := self._processes.if_gone(runner.running)):
-                    runner.observe(gone)
+            self._note_gone()
             await self._clock.sleep(wait / 1000)
             wait = min(RETRY_MAX_MS, wait * 2)
+
+    async def _watch_processes(self) -> None:
+        """A listing of a frozen engine fails only after a minute."""
+        while True:
+            await self._clock.sleep(SLOW_LISTING_MS / 1000)
+            self._note_gone()
+
+    def _note_gone(self) -> None:
+        for runner in self._runners.values():
+            if runner.is_watching and (gone := self._processes.if_gone(runner.running)):
+                runner.observe(gone)
 
     async def _remove_unknown(self, seen: Running) -> None:
         """End and remove a task that no server knows. If that fails, a later listing retries it."""

@@ -34,6 +34,17 @@ async def run_until_first_ends(*works: Work) -> None:
     _raise_first(doing)
 
 
+async def run_beside(work: Awaitable[T], side: Work) -> T:
+    """The result of *work*. The *side* work runs meanwhile, and is cancelled then."""
+    doing = [asyncio.ensure_future(side)]
+    try:
+        result = await work
+    finally:
+        await _cancel(doing)
+    _raise_first(doing)
+    return result
+
+
 async def run_all(*works: Work) -> None:
     """Run all *works* to their end; if one fails, cancel the others."""
     if not works:

@@ -22,6 +22,7 @@ from controlplane.reconcilers.restart import restart
 from controlplane.reconcilers.rollout import rollout
 from controlplane.reconcilers.silent_nodes import losses, node_health, stand_ins
 from controlplane.reconcilers.steps import steps
+from controlplane.reconcilers.stranded_tasks import stranded
 from controlplane.reconcilers.surplus_tasks import handover
 from controlplane.reconcilers.survey import Survey, look
 from controlplane.reconcilers.trials import trials
@@ -47,6 +48,7 @@ RECONCILERS: Final[tuple[Reconciler, ...]] = (
     replicas,
     restart,
     stand_ins,
+    stranded,
     drain,
     rebalance,
     rollout,

@@ -18,8 +18,9 @@ IN_EVERY_GROUP = "/"
     ("container", "expected"),
     [(IN_EVERY_GROUP, (False, GONE)), ("on-another-machine", (True, ""))],
 )
+@pytest.mark.parametrize("hangs", [False, True])
 def test_a_task_whose_process_is_gone_is_not_ready(
-    container: str, expected: tuple[bool, str]
+    container: str, expected: tuple[bool, str], *, hangs: bool
 ) -> None:
     with (
         subprocess.Popen(["cat"], stdin=subprocess.PIPE) as ending,
@@ -35,8 +36,9 @@ def test_a_task_whose_process_is_gone_is_not_ready(
             bench.engine.answers.set()
             await asyncio.sleep(30)
             bench.engine.answers.clear()
+            bench.engine.hangs = hangs
             ending.communicate()
-            await asyncio.sleep(30)
+            await asyncio.sleep(15 if hangs else 30)
             last = {kept.report.task: kept.report for kept in bench.store.load()}
             assert {task: (one.ready, one.message) for task, one in last.items()} == {
                 1: expected,

@@ -6,7 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 from random import Random
 
-from agent.agent import Agent, AgentParts
+from agent.agent import Agent, AgentParts, _Machine
 from agent.facts import MachineFacts, Offer
 from agent.files import MemoryFiles
 from agent.network.mesh_base import NoMeshing
@@ -168,9 +168,30 @@ def test_a_runtime_that_hangs_delays_the_first_session_only_for_seconds() -> Non
         bench.engine.hangs = True
         await asyncio.sleep(4)
         facts = to_record(bench.sent[0].hello.facts, NodeFacts, "facts")
-        assert facts == replace(some_facts(), trouble="no answer within 3 s")
+        assert facts == replace(some_facts(), trouble="the engine does not answer within 3 s")
 
     told(story)
+
+
+def test_a_runtime_that_freezes_later_is_reported_before_its_call_fails() -> None:
+    async def story() -> list[str]:
+        engine = Engine()
+        machine, seen = _Machine(Facts(engine), Meter(), LoopClock()), []
+        engine.answers.set()
+        await machine.begin(None)
+        engine.hangs = True
+        engine.answers.clear()
+        async with asyncio.TaskGroup() as group:
+            refreshing = group.create_task(machine.refresh())
+            for seconds in (24, 2, 20):
+                await asyncio.sleep(seconds)
+                seen.append(machine.facts.trouble)
+            engine.answers.set()
+            await asyncio.sleep(1)
+            refreshing.cancel()
+        return [*seen, machine.facts.trouble]
+
+    assert run(story()) == ["", *["the engine does not answer within 15 s"] * 2, ""]
 
 
 def test_assignments_wait_until_the_runtime_has_listed_its_containers() -> None:

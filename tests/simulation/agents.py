@@ -107,6 +107,12 @@ class Agent:
         """Let the agent request an address block for its containers."""
         self._change(replace(self.facts, blocks=1))
 
+    def notice_engine(self) -> None:
+        """Report whether the engine hangs."""
+        trouble = "the engine does not answer" if self.engine.hangs else ""
+        if trouble != self.facts.trouble:
+            self._change(replace(self.facts, trouble=trouble))
+
     def stop_working(self) -> None:
         """Freeze or end the agent's process; containers keep running."""
         self.trace.add(f"{self.name} agent stops working")

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from random import Random
 from typing import Final
 
+from agent.agent import SILENT_AFTER_MS
 from orb.ids import Millis, NodeName
 from orb.resources import Resources
 from tests.simulation.agents import Agent
@@ -271,6 +272,7 @@ class MachineFaults:
         self.active = False
         for agent in self.agents.values():
             agent.engine.well()
+            agent.notice_engine()
         if self.control.ahead_ms:
             self._change_leader(0)
 
@@ -296,7 +298,13 @@ class MachineFaults:
     def _engine_hangs(self, agent: Agent) -> None:
         self.trace.add(f"{agent.name} engine hangs")
         agent.engine.hangs = True
-        self._later(ENGINE_MS, agent.engine.well)
+        self.clockwork.after(SILENT_AFTER_MS, agent.notice_engine)
+
+        def well() -> None:
+            agent.engine.well()
+            agent.notice_engine()
+
+        self._later(ENGINE_MS, well)
 
     def _engine_answers_with_errors(self, agent: Agent) -> None:
         self._refuse(agent, "the engine answers with an error")

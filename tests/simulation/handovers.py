@@ -1,5 +1,5 @@
-"""Releases that most simulations lack: one that refuses requests, one that no node can try, a
-rename with a volume, and one that adds a replica whose copy was taken."""
+"""Releases that most simulations lack: one that refuses requests, one that no node can try, one
+onto a frozen engine, a rename with a volume, and one that adds a replica whose copy was taken."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -53,6 +53,19 @@ def rename_with_a_volume(seed: int, nodes: int, decide: Decide = decide) -> None
         _release(world, 60_000, waiting, a_service_spec("db"))
     if world.control.state.releases[SHOP][2].status is not ReleaseStatus.DONE:
         raise Violated("a renamed service has not taken over")
+
+
+def release_onto_a_frozen_engine(seed: int, nodes: int, decide: Decide = decide) -> None:
+    """An engine freezes, and its agent notices that only after it has got a task. Raises Violated
+    if the release waits for it."""
+    world = _calm(seed, nodes, decide)
+    frozen = next(iter(world.agents.values()))
+    frozen.engine.hangs = True
+    _release(world, 15_000, a_service_spec("web", replicas=nodes))
+    frozen.notice_engine()
+    world.run(60_000)
+    if world.control.state.releases[SHOP][1].status is not ReleaseStatus.DONE:
+        raise Violated("a task waits for a frozen engine")
 
 
 def release_while_drained(seed: int, nodes: int, decide: Decide = decide) -> None:

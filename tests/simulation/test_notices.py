@@ -11,6 +11,7 @@ from controlplane.reconcilers.clock import clock
 from controlplane.reconcilers.copies import copies
 from controlplane.reconcilers.rebalance import rebalance
 from controlplane.reconcilers.renamed import renamed
+from controlplane.reconcilers.stranded_tasks import stranded
 from controlplane.reconcilers.survey import Survey, look
 from controlplane.reconcilers.trials import trials
 from controlplane.reconcilers.unreachable import answers
@@ -23,6 +24,7 @@ from tests.simulation.checks import Violated
 from tests.simulation.corrections import correct_a_clock, give_addresses, notice_a_worker
 from tests.simulation.handovers import (
     refuse_under_a_new_leader,
+    release_onto_a_frozen_engine,
     release_while_drained,
     rename_with_a_volume,
     return_to_a_taken_copy,
@@ -40,6 +42,7 @@ RELEASES = {
     answers: (refuse_under_a_new_leader, "refuses all requests"),
     copies: (return_to_a_taken_copy, "has not started elsewhere"),
     renamed: (rename_with_a_volume, "has not taken over"),
+    stranded: (release_onto_a_frozen_engine, "waits for a frozen engine"),
     trials: (release_while_drained, "crashes has stayed"),
 }
 Reconcile = Callable[[Survey], Iterable[Single]]
