@@ -267,7 +267,7 @@ async def _not_running(client: "Client", known: ReleaseState) -> OrbError:
     what = f"{known.app} does not run as declared in release {known.number}: {'; '.join(failures)}"
     lines = [what, *await last_log_lines(client, known)]
     again = " ".join(f"{known.app}.{view.service}" for view in failing)
-    remedy = f"see `orbctl describe {known.app}`; `orbctl restart {again}` tries again at once"
+    remedy = f"see `orbctl describe app {known.app}`; `orbctl restart {again}` tries again at once"
     undo, before = known.release, known.number - 1
     was_done = any(one.number == before and one.status == "done" for one in known.releases or ())
     if undo is not None and undo.current and undo.restores and not undo.automatic and was_done:

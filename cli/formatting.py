@@ -168,7 +168,7 @@ def parse_moment(text: str, at: Millis) -> Millis:
         return Millis(round(float(text) * 1000))
     try:
         if not _DATE.fullmatch(text.strip()):
-            return Millis(at - parse_duration(text))
+            return Millis(max(1, at - parse_duration(text)))
     except InvalidInput:
         pass
     try:
@@ -178,7 +178,7 @@ def parse_moment(text: str, at: Millis) -> Millis:
             f"{text!r} is not a time",
             remedy="write 10m for ten minutes ago, or 2024-05-01T12:00:00Z",
         ) from None
-    return Millis(round(moment.timestamp() * 1000))
+    return Millis(max(1, round(moment.timestamp() * 1000)))  # requests take 0 for the default
 
 
 def count(number: int, noun: str) -> str:

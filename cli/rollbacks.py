@@ -126,7 +126,7 @@ def warn_of_spared(rollback: "ReleaseView") -> None:
 def remedy_for_failure(known: ReleaseState) -> str:
     """What to do after the release has failed. If it is an undo, its rollback brings the bad
     version back, and a former migration that refuses the newer schema fails every further try."""
-    usual = f"see `orbctl describe {known.app}`; correct the cause and apply again"
+    usual = f"see `orbctl describe app {known.app}`; correct the cause and apply again"
     undo = known.release
     if undo is None or undo.automatic or not undo.restores or known.rollback is None:
         return usual

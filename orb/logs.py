@@ -100,6 +100,8 @@ class _Libraries(logging.Filter):
     def filter(self, record: logging.LogRecord) -> bool:
         if record.name.partition(".")[0] == _OURS:
             return True
+        if record.exc_info and type(record.exc_info[1]).__name__ == "ExecuteBatchError":
+            return False  # gRPC could not end a call, because the caller had left
         family = ".".join(record.name.split(".")[:2])
         last = self._spoke_at.get(family)
         if last is not None and 0 <= record.created - last < LIBRARY_EVERY_S:

@@ -25,6 +25,7 @@ from controlplane.reconcilers.unhealthy import (
     fail_together,
     has_unsaved_data,
     is_unproven,
+    lacks_room,
     likely_causes,
 )
 from controlplane.routing.derive import names_of
@@ -124,6 +125,8 @@ def _cause(look: Look, service: Service) -> str:
             "; it keeps running, because a stop can lose what it has not saved. If it hangs, and "
             f"its disk has room, `{restart}` replaces it"
         )
+    if any(lacks_room(look.state, task) for task in _unready(look, service)):
+        return "; it keeps running, because its disk is full and it may not have saved its data"
     if not fail_together(look.state, service):
         return ""
     causes = likely_causes(look.state, service)
@@ -133,12 +136,16 @@ def _cause(look: Look, service: Service) -> str:
 
 def _keeps_unsaved_data(look: Look, service: Service) -> bool:
     state = look.state
-    tasks = (task for one in state.replicas_in(service.key) for task in state.tasks_in(one.key))
-    unready = (one for one in tasks if one.wanted and not one.ready)
     return any(
         has_unsaved_data(state, service, one) and not is_unproven(state, service, one)
-        for one in unready
+        for one in _unready(look, service)
     )
+
+
+def _unready(look: Look, service: Service) -> Iterator[Task]:
+    state = look.state
+    tasks = (task for one in state.replicas_in(service.key) for task in state.tasks_in(one.key))
+    return (one for one in tasks if one.wanted and not one.ready)
 
 
 def _with_remedy(look: Look, service: Service, why: str) -> str:

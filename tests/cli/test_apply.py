@@ -134,7 +134,7 @@ def test_a_failed_release_exits_with_1_and_shows_the_last_lines_of_the_replica(
         "error: release 2 of shop failed: web/1 failed 3 times, last on n1: exit code 7",
         "  last lines of web/1:",
         "    | cannot open /data",
-        "  → see `orbctl describe shop`; correct the cause and apply again",
+        "  → see `orbctl describe app shop`; correct the cause and apply again",
     ]
 
 
@@ -192,7 +192,7 @@ def test_the_lines_of_the_task_before_are_not_shown_for_one_that_could_not_start
 
     assert orbctl("apply").stderr.splitlines() == [
         "error: release 2 of shop failed: web/1 failed 3 times, last on n1: exit code 7",
-        "  → see `orbctl describe shop`; correct the cause and apply again",
+        "  → see `orbctl describe app shop`; correct the cause and apply again",
     ]
 
 
@@ -209,7 +209,7 @@ def test_a_replica_that_never_started_has_no_last_lines(
 
     assert orbctl("apply").stderr.splitlines() == [
         "error: release 2 of shop failed: web/1 failed 3 times, last on n1: exit code 7",
-        "  → see `orbctl describe shop`; correct the cause and apply again",
+        "  → see `orbctl describe app shop`; correct the cause and apply again",
     ]
 
 
@@ -354,7 +354,7 @@ def test_a_release_that_is_taken_back_is_followed_until_the_old_one_is_back(
         "  last lines of web/1:",
         "    | cannot open /data",
         "  rolled back to release 1, as release 3",
-        "  → see `orbctl describe shop`; correct the cause and apply again",
+        "  → see `orbctl describe app shop`; correct the cause and apply again",
     ]
 
 
@@ -372,7 +372,7 @@ def test_the_lines_of_the_old_version_are_no_last_words_of_the_one_that_failed(
 
     assert orbctl("apply").stderr.splitlines() == [
         "error: release 2 of shop failed: web/1 failed 3 times, last on n1: exit code 7",
-        "  → see `orbctl describe shop`; correct the cause and apply again",
+        "  → see `orbctl describe app shop`; correct the cause and apply again",
     ]
 
 

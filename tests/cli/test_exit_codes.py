@@ -77,7 +77,7 @@ def test_a_release_that_is_done_exits_with_1_if_the_app_does_not_run(
         f"error: shop does not run as declared in release 2: {DOWN.failure}"
     )
     assert result.stderr.splitlines()[-1] == (
-        "  → see `orbctl describe shop`; `orbctl restart shop.web` tries again at once"
+        "  → see `orbctl describe app shop`; `orbctl restart shop.web` tries again at once"
     )
 
 
@@ -365,7 +365,7 @@ def test_an_undo_whose_version_crashes_names_the_way_back(
     undone = a_release_view(2, status=before, current=False)
     cluster.releases = [a_release_view(3, restores=1), undone]
     assert orbctl("wait").stderr.splitlines()[-1] == (
-        f"  → see `orbctl describe shop`; `orbctl restart shop.web` tries again at once{more}"
+        f"  → see `orbctl describe app shop`; `orbctl restart shop.web` tries again at once{more}"
     )
 
 
@@ -385,7 +385,7 @@ def test_an_undo_that_a_migration_fails_names_the_undo_of_one_service(
         a_release_view(2, current=False, parts=parts),
     ]
     result = orbctl("wait", "--release", "3")
-    usual = "  → see `orbctl describe shop`; correct the cause and apply again"
+    usual = "  → see `orbctl describe app shop`; correct the cause and apply again"
     single = (
         "  → if migrate cannot go back, as after a migration, `orbctl undo shop SERVICE 1` returns "
         "another service without it"

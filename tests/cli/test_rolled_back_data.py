@@ -18,7 +18,7 @@ UPGRADED = "image: 'redis:8', volumes: ['old:/data']"
 MOVED = "image: 'redis:8', volumes: ['new:/data']"
 BACK = a_release_view(3, automatic=True, restores=1, parts=("db", "web"))
 STUCK = replace(BACK, status="paused", failed_replica="db/1", message="db/1 failed")
-USUAL = "see `orbctl describe shop`; correct the cause and apply again"
+USUAL = "see `orbctl describe app shop`; correct the cause and apply again"
 COMPARE = (
     "db returns to the volume old. If it has run with the volume new, each may have writes that "
     "the other lacks: compare them before you correct the cause and apply again"

@@ -6,6 +6,7 @@ import logging
 from collections.abc import Iterator
 
 import pytest
+from grpc._cython.cygrpc import ExecuteBatchError
 
 from orb.logs import LogFormat, Logger, LogLevel, configure
 
@@ -82,6 +83,12 @@ def test_libraries_cannot_flood_the_log() -> None:
     assert sum("no collector" in line for line in lines) == 1
     assert sum("ours" in line for line in lines) == 100
     assert sum("another family" in line for line in lines) == 1
+
+
+def test_a_caller_that_leaves_is_no_error() -> None:
+    stream, _ = written(LogFormat.TEXT)
+    logging.getLogger("grpc._cython").error("raised in core", exc_info=ExecuteBatchError())
+    assert stream.getvalue() == ""
 
 
 @pytest.mark.parametrize("style", LogFormat)

@@ -387,6 +387,15 @@ def test_a_task_with_data_runs_on_until_it_has_had_room_to_save_it(mounts, expec
     assert seen == expected
 
 
+def test_its_view_names_the_full_disk() -> None:
+    web = a_service(spec=a_service_spec(replicas=1, task=a_task_spec(mounts=(a_volume(),))))
+    state = a_state(web, was_ready(1))
+    node = state.nodes[NodeName("n1")]
+    state.nodes[node.name] = replace(node, facts=replace(node.facts, disk_full=True))
+    [view] = services(a_look(state), Filter())
+    assert view.message.endswith("its disk is full and it may not have saved its data")
+
+
 @pytest.mark.parametrize(
     ("image", "mounts", "done", "expected"),
     [
