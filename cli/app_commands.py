@@ -53,7 +53,8 @@ def scale(
     """Change the number of replicas: `scale web=5 api=2`.
 
     Waits until every replica is ready. With `db=0` it waits until db has stopped. It cannot stop
-    containers on a node that is down: it then warns, and still exits with 0.
+    containers on a node that is down: it then warns, and still exits with 0. If that node has
+    returned, it waits for them.
     """
     wanted = [split_scale(word) for word in counts]
     environment = scope.environment
@@ -89,7 +90,7 @@ async def _wait_for_stops(
 ) -> None:
     """Wait until services that were scaled to 0 have stopped. Raises StillGoing."""
     stopped = [app for app, counts in apps.items() if 0 in counts.values()]
-    async with warning_of_unreached_nodes(client, environment, stopped):
+    async with warning_of_unreached_nodes(client, environment, stopped, seconds):
         for app, counts in apps.items():
             if ended := frozenset(name for name, number in counts.items() if number == 0):
                 verb = "is" if len(ended) == 1 else "are"
@@ -236,7 +237,9 @@ def delete(scope: Scope, *, app: str, yes: bool, detach: bool, timeout: float) -
         tasks = await client.delete(environment, app)
         outlast_readers()  # the next command of a script counts on stopped replicas
         click.echo(f"{app} is deleted; {count(tasks, 'task')} told to stop")
-        async with warning_of_unreached_nodes(client, environment, [app]):
+        async with warning_of_unreached_nodes(
+            client, environment, [app], None if detach else timeout
+        ):
             if tasks and not detach:
                 await finish(_until_gone(client, environment, app), timeout, f"{app} is stopping")
 

@@ -1,12 +1,14 @@
-"""Warns that tasks on a node that is down count as ended, although nothing has stopped them."""
+"""Tasks on a node that is down count as ended, although nothing has stopped them. Commands warn of
+that, and wait for a node that has returned and stops them now."""
 
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Collection, Iterable
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, cast
 
 from cli.formatting import listed
 from cli.outages import LAST_LOOK_S
 from cli.queries import Query, StillGoing
+from cli.scope import finish
 from cli.screen import note
 from orb.cluster import NodeView
 from orb.errors import OrbError
@@ -17,29 +19,51 @@ if TYPE_CHECKING:
 
 @asynccontextmanager
 async def warning_of_unreached_nodes(
-    client: "Client", environment: str, apps: Iterable[str]
+    client: "Client", environment: str, apps: Collection[str], seconds: float | None
 ) -> AsyncIterator[None]:
     """Warn after the wait for a stop in these apps, also if it times out: a database on a node that
-    is down can be the reason."""
+    is down can be the reason. Wait these *seconds* for nodes that have returned; None: do not.
+    Raises StillGoing."""
     try:
         yield
     except StillGoing as error:
         if error.__cause__ is None:  # otherwise the servers no longer answer
             await _warn(client, environment, apps)
         raise
-    await _warn(client, environment, apps)
+    if (back := await _warn(client, environment, apps)) and seconds is not None:
+        note(still_stopping(back))
+        what = f"containers of lost tasks on {listed(back)} are stopping"
+        await finish(_until_stopped(client, environment, apps), seconds, what)
 
 
-async def _warn(client: "Client", environment: str, apps: Iterable[str]) -> None:
-    """The servers leave out nodes that surely have nothing of the apps."""
+def still_stopping(nodes: list[str]) -> str:
+    """A line for nodes that have returned."""
+    return f"  waiting until the containers of lost tasks have stopped on {listed(nodes)}"
+
+
+async def _until_stopped(client: "Client", environment: str, apps: Iterable[str]) -> None:
+    for app in apps:
+        async for found in client.watch(_of_app(environment, app)):
+            views = cast("tuple[NodeView, ...]", found)
+            if not any(view.stops_lost_tasks for view in views):
+                warn_of_down_nodes(views)
+                break
+
+
+def _of_app(environment: str, app: str) -> Query:
+    """The servers leave out nodes that surely have nothing of the app."""
+    return Query(kind="nodes", environment=environment, app=app, unreached=True)
+
+
+async def _warn(client: "Client", environment: str, apps: Iterable[str]) -> list[str]:
+    """Returns the nodes that still stop lost tasks."""
     import asyncio
 
     views: dict[str, NodeView] = {}
     try:
         for app in apps:
-            query = Query(kind="nodes", environment=environment, app=app, unreached=True)
             async with asyncio.timeout(LAST_LOOK_S):
-                found = cast("tuple[NodeView, ...]", await client.get(query))
+                found = cast("tuple[NodeView, ...]", await client.get(_of_app(environment, app)))
             views.update((view.name, view) for view in found)
     except (OrbError, TimeoutError):  # the work is done, even if this is not known
         note(
@@ -48,6 +72,7 @@ async def _warn(client: "Client", environment: str, apps: Iterable[str]) -> None
         )
     if warn_of_down_nodes(views.values()):
         note("  It is not known whether these services have any containers there.")
+    return [view.name for view in views.values() if view.stops_lost_tasks]
 
 
 def warn_of_down_nodes(views: Iterable[NodeView]) -> bool:

@@ -6,7 +6,7 @@ import click
 
 from cli import older_servers
 from cli.completion import complete_name
-from cli.down_nodes import warn_of_down_nodes
+from cli.down_nodes import still_stopping, warn_of_down_nodes
 from cli.fetching import fetch_for_drain
 from cli.formatting import count, duration, listed, now, plain, until
 from cli.outages import despite_outage
@@ -316,6 +316,7 @@ async def _until_empty(client: "Client", nodes: tuple[str, ...]) -> None:
         lines = [_line(view, most[view.name], bars=screen.live) for view in counted]
         lines += [_awaited(view) for view in draining if view.jobs]
         lines += [_moving(view) for view in draining if view.moving]
+        lines += [still_stopping([view.name]) for view in draining if view.stops_lost_tasks]
         is_empty = not any(view.tasks or view.obstacles for view in draining)
         obstacles = [] if is_empty else [plain(why) for why in await _obstacles(client, draining)]
         is_stuck = not is_empty and all(view.tasks == view.tied_tasks for view in draining)

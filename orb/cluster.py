@@ -110,6 +110,8 @@ class NodeView:
     """While it is drained: replicas that have stopped there, and not yet started elsewhere."""
     kept: tuple[str, ...] = ()
     """While it is down: databases that still accept connections there, and are not replaced."""
+    stops_lost_tasks: bool = False
+    """It has returned, and still stops the containers of tasks that were lost meanwhile."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -42,6 +42,8 @@ class Look:
     """Why each task without a node waits; only the leader knows."""
     withheld: Mapping[NodeName, str] = field(default_factory=dict)
     """Why nodes do not get a task yet after a recovery; only the leader knows."""
+    with_lost_containers: Collection[NodeName] = ()
+    """Nodes that have returned, and may still run containers of lost tasks."""
     why_data_waits: str = ""
     """Why no task with data that several nodes reach may start after a recovery, if that is so."""
     usage: Mapping[NodeName, Usage] = field(default_factory=dict)

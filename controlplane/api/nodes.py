@@ -31,7 +31,7 @@ from controlplane.state.tables import Node, State, Task
 from orb.cluster import Amounts, NodeView
 from orb.ids import ReplicaKey, ServiceKey
 from orb.images import is_identity
-from orb.lifecycle import Availability, NodeStatus
+from orb.lifecycle import Availability, NodeStatus, TaskState
 from orb.resources import Resources
 from orb.spec import DEFAULT_ENVIRONMENT
 
@@ -44,7 +44,8 @@ LISTED_PEERS_MAX: Final = 10_000
 def nodes(look: Look, wanted: Filter) -> Iterator[NodeView]:
     """The requested nodes, by name; each view is made when it is consumed."""
     listed = 1 if wanted.name or wanted.node else len(look.state.nodes)
-    names = unreached_nodes(look.state, wanted) if wanted.unreached else look.state.nodes
+    back = look.with_lost_containers
+    names = unreached_nodes(look.state, wanted, back) if wanted.unreached else look.state.nodes
     for name in sorted(names, key=natural):
         node = look.state.nodes.get(name)
         if node is not None and {wanted.name, wanted.node} <= {"", name}:
@@ -61,6 +62,8 @@ def node_view(look: Look, node: Node, peers_max: int | None = None) -> NodeView:
     )
     moving = [one.replica for one in _arrivals(look, node) if not one.failure]
     on_their_way = len(moving) + sum(not one.is_stuck for one in moves(look, node))
+    has_lost = node.name in look.with_lost_containers and node.status is not NodeStatus.DOWN
+    on_their_way += has_lost and node.availability is Availability.DRAINING
     return NodeView(
         name=node.name,
         state=node.status.name.lower(),
@@ -96,6 +99,7 @@ def node_view(look: Look, node: Node, peers_max: int | None = None) -> NodeView:
         databases=tuple(map(full_name, with_databases(look, node))),
         moving=tuple(f"{key.app}.{key.name}" for key in moving),
         kept=tuple(kept_replicas(look.state, node.name, look.now)),
+        stops_lost_tasks=has_lost,
     )
 
 
@@ -272,6 +276,7 @@ def _held_by_engine(look: Look, node: Node, tied: Sequence[Task]) -> Iterator[st
     """A node whose engine does not answer cannot stop its tasks. The *tied* ones stay anyway."""
     if node.facts.trouble and node.status is NodeStatus.READY:
         tasks = [task for task in look.state.tasks_at(node.name) if task not in tied]
+        tasks = [task for task in tasks if task.state >= TaskState.STARTING]
         if tasks:
             yield f"its engine must answer to stop {_names(tasks)}: {node.facts.trouble}"
 

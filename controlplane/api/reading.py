@@ -125,6 +125,9 @@ class Reading:
             now=parts.clock.now(),
             pending=parts.leader.pending,
             withheld=parts.dispatcher.withheld(),
+            with_lost_containers={
+                one.node for one in parts.dispatcher.sessions if one.has_lost_containers
+            },
             why_data_waits=view.why_data_waits,
             usage=parts.dispatcher.usage,
             clocks=parts.dispatcher.clocks,

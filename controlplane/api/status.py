@@ -308,6 +308,8 @@ def _of_nodes(look: Look) -> Iterator[str]:
             yield f"{what} {names} {verb} {verdict.name.lower()} since {since}"
     for node in nodes:
         yield from kept_on(look, node.name)
+        if node.name in look.with_lost_containers and node.status is NodeStatus.READY:
+            yield f"node {node.name} is back, and still stops the containers of lost tasks"
         usage = look.usage.get(node.name)
         if usage is not None and usage.trouble and node.status is NodeStatus.READY:
             yield f"node {node.name}: {usage.trouble}"

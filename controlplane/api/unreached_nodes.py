@@ -1,4 +1,4 @@
-"""Finds the nodes that are down and may still run containers of an app.
+"""Finds the nodes that are or were down, and may still run containers of an app.
 
 Lost tasks do not stay in the state, but each loss is an event.
 """
@@ -15,9 +15,11 @@ from orb.lifecycle import NodeStatus
 _OF_STATUS: Final = frozenset(f"node.{status.name.lower()}" for status in NodeStatus)
 
 
-def unreached_nodes(state: State, wanted: Filter) -> list[NodeName]:
-    """Those of the requested app. In doubt, a node that is down counts."""
-    down = [node.name for node in state.nodes.values() if node.status is NodeStatus.DOWN]
+def unreached_nodes(state: State, wanted: Filter, back: Container[str] = ()) -> list[NodeName]:
+    """Those of the requested app. In doubt, a node counts if it is down, or is *back* with
+    containers of lost tasks."""
+    nodes = state.nodes.values()
+    down = [one.name for one in nodes if one.status is NodeStatus.DOWN or one.name in back]
     if not down:
         return []
     events = [one for one in state.events if wanted.takes(one.environment, one.app)]

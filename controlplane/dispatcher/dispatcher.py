@@ -6,6 +6,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
+from controlplane.dispatcher import lost_containers
 from controlplane.dispatcher.assignments import is_news, must_register
 from controlplane.dispatcher.background import keep_running
 from controlplane.dispatcher.callers import UNDATED, Certified, Claim
@@ -161,6 +162,7 @@ class Dispatcher:
         self.sessions.enter(session)
         self.traffic.connected(session.node)
         self.unknown.connected(session.node, reports)
+        lost_containers.connected(self.state, session, reports)
         for report in reports:
             if report.state >= TaskState.STOPPING:
                 self.traffic.handover.let_go(report.task)
@@ -196,6 +198,7 @@ class Dispatcher:
     def heard(self, session: Session, usage: Usage | None, sent_at: int = 0) -> None:
         """Record a heartbeat of the agent."""
         session.heard_s = self._clock.monotonic()
+        lost_containers.heard(self.state, session)
         self._leader.heard(session.node, self._clock.now())
         if sent_at:
             self.clocks[session.node] = sent_at - self._clock.now()

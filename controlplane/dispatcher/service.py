@@ -9,6 +9,7 @@ import grpc
 from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
 
+from controlplane.dispatcher import lost_containers
 from controlplane.dispatcher.callers import Certified
 from controlplane.dispatcher.checks import (
     checked_counts,
@@ -224,10 +225,11 @@ class _SessionStream:
         async for message in requests:
             match message.WhichOneof("message"):
                 case "heartbeat":
-                    usage = _usage(message.heartbeat)
+                    usage, version = _usage(message.heartbeat), message.heartbeat.version
                     dispatcher.heard(session, usage, message.heartbeat.sent_at)
-                    dispatcher.unknown.heard(session, message.heartbeat.version, usage)
-                    dispatcher.receiving(session, message.heartbeat.version)
+                    dispatcher.unknown.heard(session, version, usage)
+                    lost_containers.counted(dispatcher.state, session, version, usage)
+                    dispatcher.receiving(session, version)
                 case "reports":
                     dispatcher.heard(session, None)
                     await dispatcher.report(session, _reports(message.reports.reports, "reports"))

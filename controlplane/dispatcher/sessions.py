@@ -62,6 +62,8 @@ class Session:
         self.certified = UNDATED
         self.registered = False
         """Whether the state has contained its node."""
+        self.has_lost_containers = False
+        """Whether containers of lost tasks may still run there."""
         self.ended: OrbError | None = None
         """The reason for which the server ends the session."""
         self._told: Wanted | None = None

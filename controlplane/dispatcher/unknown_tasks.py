@@ -13,6 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from controlplane.dispatcher.lost_containers import may_run
 from controlplane.dispatcher.sessions import Session
 from controlplane.pace import Pace
 from controlplane.raft.founding import RECOVERED
@@ -20,7 +21,7 @@ from controlplane.scheduler.shared_data import writes_shared_data
 from controlplane.state.tables import State, Task
 from orb.clock import Clock
 from orb.ids import NodeName
-from orb.lifecycle import TERMINAL, Availability, NodeStatus, TaskState
+from orb.lifecycle import Availability, NodeStatus, TaskState
 from orb.work import Report, Usage
 
 CONNECT_S: Final = 15.0
@@ -80,7 +81,7 @@ class UnknownTasks:
         """Process the reports of all tasks that the agent of *node* has."""
         self._awaited.discard(node)
         self._stopping.discard(node)
-        if any(_may_run(one) and one.task not in self._state.tasks for one in reports):
+        if any(may_run(one) and one.task not in self._state.tasks for one in reports):
             self._stopping.add(node)
 
     def heard(self, session: Session, version: int, usage: Usage | None) -> None:
@@ -129,7 +130,3 @@ class UnknownTasks:
             why = "waits for the first agent to connect; without one, the vote takes ten minutes"
         has_writers = any(writes_shared_data(state, task) for task in state.tasks.values())
         return f"after the recovery, a service {why}" if has_writers else ""
-
-
-def _may_run(report: Report) -> bool:
-    return report.state >= TaskState.STARTING and report.state not in TERMINAL

@@ -1438,7 +1438,7 @@ class Amounts(_message.Message):
     def __init__(self, cpus: _Optional[float] = ..., memory_bytes: _Optional[int] = ..., devices: _Optional[_Mapping[str, int]] = ...) -> None: ...
 
 class NodeView(_message.Message):
-    __slots__ = ("name", "state", "state_since", "availability", "address", "zone", "labels", "resources", "reserved", "used", "tasks", "os", "arch", "runtime", "runtime_version", "agent_version", "kernel", "joined_at", "heard_at", "proxy", "proxy_late", "troubles", "jobs", "jobs_until", "obstacles", "blocks", "without_blocks", "mesh", "tied_tasks", "last_images", "idle_data", "databases", "moving", "kept")
+    __slots__ = ("name", "state", "state_since", "availability", "address", "zone", "labels", "resources", "reserved", "used", "tasks", "os", "arch", "runtime", "runtime_version", "agent_version", "kernel", "joined_at", "heard_at", "proxy", "proxy_late", "troubles", "jobs", "jobs_until", "obstacles", "blocks", "without_blocks", "mesh", "tied_tasks", "last_images", "idle_data", "databases", "moving", "kept", "stops_lost_tasks")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -1480,6 +1480,7 @@ class NodeView(_message.Message):
     DATABASES_FIELD_NUMBER: _ClassVar[int]
     MOVING_FIELD_NUMBER: _ClassVar[int]
     KEPT_FIELD_NUMBER: _ClassVar[int]
+    STOPS_LOST_TASKS_FIELD_NUMBER: _ClassVar[int]
     name: str
     state: str
     state_since: int
@@ -1514,7 +1515,8 @@ class NodeView(_message.Message):
     databases: _containers.RepeatedScalarFieldContainer[str]
     moving: _containers.RepeatedScalarFieldContainer[str]
     kept: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, name: _Optional[str] = ..., state: _Optional[str] = ..., state_since: _Optional[int] = ..., availability: _Optional[str] = ..., address: _Optional[str] = ..., zone: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., resources: _Optional[_Union[Amounts, _Mapping]] = ..., reserved: _Optional[_Union[Amounts, _Mapping]] = ..., used: _Optional[_Union[Amounts, _Mapping]] = ..., tasks: _Optional[int] = ..., os: _Optional[str] = ..., arch: _Optional[str] = ..., runtime: _Optional[str] = ..., runtime_version: _Optional[str] = ..., agent_version: _Optional[str] = ..., kernel: _Optional[str] = ..., joined_at: _Optional[int] = ..., heard_at: _Optional[int] = ..., proxy: _Optional[str] = ..., proxy_late: _Optional[bool] = ..., troubles: _Optional[_Iterable[str]] = ..., jobs: _Optional[_Iterable[str]] = ..., jobs_until: _Optional[int] = ..., obstacles: _Optional[_Iterable[str]] = ..., blocks: _Optional[_Iterable[str]] = ..., without_blocks: _Optional[str] = ..., mesh: _Optional[_Union[MeshView, _Mapping]] = ..., tied_tasks: _Optional[int] = ..., last_images: _Optional[_Iterable[str]] = ..., idle_data: _Optional[_Iterable[str]] = ..., databases: _Optional[_Iterable[str]] = ..., moving: _Optional[_Iterable[str]] = ..., kept: _Optional[_Iterable[str]] = ...) -> None: ...
+    stops_lost_tasks: bool
+    def __init__(self, name: _Optional[str] = ..., state: _Optional[str] = ..., state_since: _Optional[int] = ..., availability: _Optional[str] = ..., address: _Optional[str] = ..., zone: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., resources: _Optional[_Union[Amounts, _Mapping]] = ..., reserved: _Optional[_Union[Amounts, _Mapping]] = ..., used: _Optional[_Union[Amounts, _Mapping]] = ..., tasks: _Optional[int] = ..., os: _Optional[str] = ..., arch: _Optional[str] = ..., runtime: _Optional[str] = ..., runtime_version: _Optional[str] = ..., agent_version: _Optional[str] = ..., kernel: _Optional[str] = ..., joined_at: _Optional[int] = ..., heard_at: _Optional[int] = ..., proxy: _Optional[str] = ..., proxy_late: _Optional[bool] = ..., troubles: _Optional[_Iterable[str]] = ..., jobs: _Optional[_Iterable[str]] = ..., jobs_until: _Optional[int] = ..., obstacles: _Optional[_Iterable[str]] = ..., blocks: _Optional[_Iterable[str]] = ..., without_blocks: _Optional[str] = ..., mesh: _Optional[_Union[MeshView, _Mapping]] = ..., tied_tasks: _Optional[int] = ..., last_images: _Optional[_Iterable[str]] = ..., idle_data: _Optional[_Iterable[str]] = ..., databases: _Optional[_Iterable[str]] = ..., moving: _Optional[_Iterable[str]] = ..., kept: _Optional[_Iterable[str]] = ..., stops_lost_tasks: _Optional[bool] = ...) -> None: ...
 
 class MeshView(_message.Message):
     __slots__ = ("way", "mtu", "trouble", "peers", "lacks_conntrack")

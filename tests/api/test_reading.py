@@ -58,6 +58,7 @@ class NoDispatcher:
         self.belonging = Belonging(State(), LoopClock())
         self.lost = LostChanges(State(), LoopClock())
         self.names = NodeNames(State(), LoopClock())
+        self.sessions = Sessions(lambda _: None)
         self.witnesses = Witnesses(State(), Sessions(lambda _: None), LoopClock(), Pace())
 
     def withheld(self) -> dict[Any, str]:

@@ -113,3 +113,16 @@ def test_a_stop_says_if_it_cannot_learn_which_nodes_are_down(
         "see `orbctl get nodes`\n"
     )
     assert (result.exit_code, result.stderr) == (0, warning)
+
+
+@pytest.mark.parametrize("command", ["down shop -y", "scale shop.web=0"])
+def test_a_stop_waits_for_a_node_that_is_back_with_lost_tasks(
+    orbctl: Orbctl, cluster: FakeCluster, command: str
+) -> None:
+    cluster.nodes, cluster.services = [a_node_view("n1", stops_lost_tasks=True)], [a_service_view()]
+    cluster.releases = [a_release_view(2, status="done", current=True)]
+    result = orbctl(*command.split(), "--timeout", "1s")
+    assert (result.exit_code, result.stderr.splitlines()[0]) == (
+        3,
+        "  waiting until the containers of lost tasks have stopped on n1",
+    )

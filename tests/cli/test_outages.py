@@ -52,7 +52,7 @@ def test_the_servers_get_a_minute_to_return(wait, names, looks, failures, expect
 @pytest.mark.parametrize(
     ("around", "arguments"),
     [
-        (warning_of_unreached_nodes, [["shop"]]),
+        (warning_of_unreached_nodes, [["shop"], 1]),
         (printing_releases, [[AppliedRelease(app="shop", release=2, changed=True)], "json"]),
     ],
 )
