@@ -20,12 +20,13 @@ _OF_POSTGRES: Final = re.compile(r"/var/lib/(postgresql|pgsql)(/\d+(/\w+)?)?(/da
 """Where packages and images of PostgreSQL have its files."""
 _IN_MEMORY: Final = frozenset({"redis", "valkey", "keydb", "dragonfly"})
 _IN_MEMORY_SERVER: Final = re.compile(
-    r"(?:^|[;&\n]|(?<!/)/|(?:-e?c|exec|--|\.sh) ) *(redis|valkey|keydb)(-stack)?-server(?![^\s;&])"
+    r"(?:^|[;&\n]|(?<!/)/|(?:-e?c|exec|--|entrypoint\.sh|(?:gosu|su-exec) \S+) ) *"
+    r"(redis|valkey|keydb)(-stack)?-server(?![^\s;&])"
 )
 """Its program in the place of a command: as an argument, it is a host name."""
 _IN_MEMORY_CLIENT: Final = re.compile(r"\b(redis|valkey|keydb)-cli\b")
 _OTHER_HOST: Final = re.compile(
-    r"\s-[hu]\s(?!\S*(localhost|127\.0\.0\.1|::1|hostname))", re.IGNORECASE
+    r"\s-[hu] ?(?! |\S*(localhost|127\.0\.0\.1|0\.0\.0\.0|::1|hostname))", re.IGNORECASE
 )
 """The option with which that client calls another container."""
 _OF_CLIENTS: Final = frozenset(

@@ -24,6 +24,7 @@ from controlplane.reconcilers.failing import (
 )
 from controlplane.reconcilers.fitting import finds_data
 from controlplane.reconcilers.gate import judge_view
+from controlplane.reconcilers.last_logs import keeps_log
 from controlplane.reconcilers.late_rollbacks import late_rollback
 from controlplane.reconcilers.moving_databases import serves_alone
 from controlplane.reconcilers.moving_sidecars import stays_behind
@@ -97,7 +98,7 @@ def _judge(survey: Survey, release: Release) -> Iterator[Ruling]:
         if overdue(survey, release, [*services, cause], [cause]) is not None:
             fault = Failure(f"{why}: no progress within the deadline")
             yield _consequence(survey, release, cause, fault)
-    elif not _is_being_watched(survey, release, services):
+    elif not _is_being_watched(survey, release, services) and not keeps_log(survey, release):
         yield _end(survey, release, services)
 
 

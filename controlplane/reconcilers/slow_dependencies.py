@@ -6,6 +6,7 @@ from typing import Final
 
 from controlplane.reconcilers.replica_tasks import starts_within_ms
 from controlplane.reconcilers.survey import Survey
+from controlplane.routing.derive import names_of
 from controlplane.state.tables import Service, State, Task
 from orb.ids import Millis, ServiceKey
 from orb.mentions import mentioned
@@ -23,12 +24,15 @@ def started_at(survey: Survey, service: Service) -> Millis:
 
 def _called(state: State, service: Service) -> Iterator[Service]:
     """The services of its app that its manifest names, also through others."""
-    seen, waiting = {service.key.service}, [service]
+    app = service.key.owner
+    services = [state.services[ServiceKey(*app, name)] for name in state.services_of_app[app]]
+    known = {name: one for one in services for name in (*names_of(one), one.key.service.lower())}
+    seen, waiting = {service.key}, [service]
     while waiting:
-        for name in mentioned(waiting.pop().spec):
-            other = state.services.get(ServiceKey(*service.key.owner, name))
-            if other is not None and name not in seen:
-                seen.add(name)
+        for word in mentioned(waiting.pop().spec):
+            other = known.get(word.lower())
+            if other is not None and other.key not in seen:
+                seen.add(other.key)
                 waiting.append(other)
                 yield other
 

@@ -31,8 +31,7 @@ def still_serving(
     going |= {
         one.spec.name: one.spec
         for one in services
-        if is_idle_work(state, one)
-        or (good and would_repeat(state, good, one, going[one.spec.name]))
+        if is_idle_work(state, one) or (good and would_repeat(state, good, going[one.spec.name]))
     }
     return claims.staying(state, app, spec, going), {old.name: new.name for old, new in found}
 

@@ -7,6 +7,7 @@ from typing import Final, NamedTuple
 from controlplane.state import (
     blobs,
     certificate_notes,
+    changed_work,
     claims,
     counts,
     diffs,
@@ -283,6 +284,7 @@ def _take_effect(
 ) -> None:
     key, wanted = made.app, diffs.by_name(made.spec)
     before = [state.services[ServiceKey(*key, n)] for n in state.services_of_app.get(key, ())]
+    completed = changed_work.completed(state, before)
     last_uses.note_running(state, before)
     own_copies.note(state, before)
     awaited = removed_nodes.volumes_awaited(state, (s for s in before if s.spec.name not in wanted))
@@ -297,6 +299,7 @@ def _take_effect(
     for name, one in specs.items():
         put(state, stamp, made, one, _RESTORED if name in going else origin)
     indexes.tie(state, key)
+    changed_work.remember(state, made, completed)
     unused_folders.note_changed(state, key, before)
     last_uses.drop_empty_homes(state, before)
     own_copies.pass_on(state, key, before)

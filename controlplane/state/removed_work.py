@@ -42,11 +42,8 @@ def remember(state: State, number: int, service: Service) -> None:
 
 def _was_changed(state: State, then: Release, name: str) -> bool:
     """Whether it is work that had completed in the release *then*, and does something else now."""
-    service, old = (
-        state.services.get(ServiceKey(*then.app, name)),
-        diffs.by_name(then.spec).get(name),
-    )
-    return bool(service and old and changed_work.would_repeat(state, then, service, old))
+    old = diffs.by_name(then.spec).get(name)
+    return old is not None and changed_work.would_repeat(state, then, old)
 
 
 def remember_earlier(state: State) -> None:
@@ -165,6 +162,9 @@ def notes(state: State, then: Release, spec: AppSpec, named: _Named) -> Iterator
     for name in _returning(state, then, spec, named):
         if not is_off(known[name]):
             yield f"{name} runs again, although it had ended before it was removed"
+    for name in sorted(known.keys() - named.keys()):
+        if changed_work.would_repeat(state, then, known[name]):
+            yield f"{name} runs again in its former version, because another service depends on it"
     for name in _missing(then, spec):
         number = _last_with(state, then, name).number
         how = f"`orbctl undo {then.app.app} {name} {number}` runs it again"

@@ -73,6 +73,8 @@ class Release:
     """For how long the nodes that have returned under the present brake were silent meanwhile."""
     removed_work: tuple[str, ...] = ()
     """The work that it has removed after it had completed or failed. Since rules 3."""
+    changed_work: tuple[str, ...] = ()
+    """The work that had completed when it changed or restarted it. Since rules 3."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -6,7 +6,7 @@ import pytest
 
 from controlplane.api.look import Filter
 from controlplane.api.status import status
-from controlplane.state.commands import RollBack, UndoRelease
+from controlplane.state.commands import ReportTasks, RollBack, UndoRelease
 from orb.lifecycle import ReleaseStatus, TaskState
 from orb.spec import Condition, Dependency, RestartCondition
 from orb.work import Report
@@ -19,8 +19,8 @@ RETRIED = replace(SEED, restart=replace(SEED.restart, condition=RestartCondition
 TOOLS = pytest.mark.parametrize("tool", [SEED, JOB, RETRIED], ids=["once", "job", "on-failure"])
 
 
-def restoring(tool, dump, image="app:v1"):
-    container = replace(tool.task.container, command=("restore", dump), image=image)
+def restoring(tool, dump, **more):
+    container = replace(tool.task.container, command=("restore", dump), **more)
     return replace(tool, task=replace(tool.task, container=container))
 
 
@@ -35,7 +35,7 @@ class Shop(Toy):
             self.run(120)
 
     def _behave(self, task):
-        if task.replica.service != "seed":
+        if task.replica.service == "web":
             return None
         _, dump = self.state.spec_of(task).container.command
         self._runs[task.id] = dump
@@ -92,13 +92,16 @@ def test_a_step_that_a_service_depends_on_runs_again(required):
     need = Dependency(service="seed", condition=Condition.COMPLETED, required=required)
     web = replace(WEB, depends_on=(need,))
     shop = Shop([restoring(SEED, "may"), web], [restoring(SEED, "june"), web])
-    shop.do(UndoRelease(app=SHOP))
+    assert shop.do(UndoRelease(app=SHOP)).details[-1] == (
+        "seed runs again in its former version, because another service depends on it"
+    )
     shop.run(120)
     assert shop.restored == ["may", "june", "may"]
 
 
-def test_so_does_the_same_work_of_a_former_image():
-    shop = Shop([restoring(SEED, "may"), WEB], [restoring(SEED, "may", "app:v2"), WEB])
+@pytest.mark.parametrize("build", [{"image": "app:v2"}, {"image_digest": f"sha256:{'2' * 64}"}])
+def test_so_does_the_same_work_of_a_former_image(build):
+    shop = Shop([restoring(SEED, "may"), WEB], [restoring(SEED, "may", **build), WEB])
     shop.do(UndoRelease(app=SHOP))
     assert images(shop) == {"seed": "app:v1", "web": "app:v1"}
 
@@ -112,3 +115,41 @@ def test_a_worker_returns(tool, after):
         shop.run(120)
     running = [shop.state.spec_of(task) for task in shop.state.tasks.values() if task.wanted]
     assert {spec.container.command for spec in running} == {None, ("restore", "huge")}
+
+
+@pytest.mark.parametrize("restart", [False, True])
+def test_a_finished_tool_that_depends_on_it_does_not_bring_it_back(restart):
+    need = Dependency(service="seed", condition=Condition.COMPLETED, restart=restart)
+    index = replace(restoring(SEED, "index"), name="index", depends_on=(need,))
+    shop = Shop(*([index, restoring(SEED, dump), WEB] for dump in ("may", "typo")))
+    assert (shop.restored, images(shop)) == (["may", "index"], {"web": "app:v1"})
+
+
+def test_its_run_is_remembered_after_many_failures_of_the_next():
+    shop = Shop([restoring(RETRIED, "may"), WEB], [restoring(RETRIED, "huge"), WEB])
+    behave, shop.behaviour = (
+        shop.behaviour,
+        lambda task: failed(task) if task.replica.service == "seed" else None,
+    )
+    shop.run(120)
+    shop.behaviour = behave
+    shop.do(UndoRelease(app=SHOP, to=1))
+    shop.run(120)
+    assert shop.restored.count("may") == 1
+
+
+def test_a_worker_that_ends_with_0_during_the_release_returns():
+    shop = Shop([restoring(RETRIED, "huge"), WEB])
+    shop.apply_app(restoring(RETRIED, "typo"), WEB)
+    old = next(task for task in shop.state.tasks.values() if task.replica.service == "seed")
+    ended = Report(task=old.id, state=TaskState.STOPPED, exit_code=0)
+    shop.do(ReportTasks(node=old.node, reports=(ended,)))
+    shop.run(120)
+    assert set(images(shop)) == {"seed", "web"}
+
+
+def test_the_log_of_the_failed_tool_stays_for_a_moment():
+    shop = Shop([restoring(SEED, "may"), WEB])
+    shop.apply_app(restoring(SEED, "typo"), WEB)
+    shop.run(8)
+    assert (shop.release()[:2], set(images(shop))) == ((3, ReleaseStatus.ROLLING), {"seed", "web"})

@@ -22,8 +22,10 @@ def release(starts_s, *, is_broken=False, calls="depends_on"):
         web = a_service_spec(replicas=1, image=image)
         if calls == "depends_on":
             web = replace(web, depends_on=(Dependency(service="db"),))
-        elif calls == "url":
-            container = replace(web.task.container, environment={"URL": "redis://db:6379"})
+        elif calls in {"db", "cache"}:
+            named = replace(db.task.container, container_name="cache")
+            db = replace(db, task=replace(db.task, container=named))
+            container = replace(web.task.container, environment={"URL": f"redis://{calls}:6379"})
             web = replace(web, task=replace(web.task, container=container))
         toy.apply_app(db, web)
 
@@ -42,7 +44,7 @@ def release(starts_s, *, is_broken=False, calls="depends_on"):
     return made.status, (made.status_since - began) / 1000
 
 
-@pytest.mark.parametrize("calls", ["depends_on", "url"])
+@pytest.mark.parametrize("calls", ["depends_on", "db", "cache"])
 def test_it_gets_a_try_once_the_database_is_ready(calls):
     assert release(40, calls=calls)[0] is ReleaseStatus.DONE
 

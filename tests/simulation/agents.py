@@ -101,17 +101,11 @@ class Agent:
         """Change the machine's resources; its agent reports that as soon as it can."""
         if capacity != self.facts.capacity:
             self.trace.add(f"{self.name} has now {capacity.milli_cpus} thousandths of a core")
-            self._change(replace(self.facts, capacity=capacity))
+            self.set_facts(replace(self.facts, capacity=capacity))
 
     def ask_for_addresses(self) -> None:
         """Let the agent request an address block for its containers."""
-        self._change(replace(self.facts, blocks=1))
-
-    def notice_engine(self) -> None:
-        """Report whether the engine hangs."""
-        trouble = "the engine does not answer" if self.engine.hangs else ""
-        if trouble != self.facts.trouble:
-            self._change(replace(self.facts, trouble=trouble))
+        self.set_facts(replace(self.facts, blocks=1))
 
     def stop_working(self) -> None:
         """Freeze or end the agent's process; containers keep running."""
@@ -127,7 +121,7 @@ class Agent:
         held, self._held = self._held, []
         for deed in held:
             deed()
-        self._change(self.facts)
+        self.set_facts(self.facts)
         if restarted:
             self._wake_up()
 
@@ -365,9 +359,9 @@ class Agent:
         mine = (f"{owner.environment}.{owner.app}.{v}" for v in assignment.spec.named_volumes)
         volumes = tuple(sorted({*self.facts.volumes, *mine}))
         if volumes != self.facts.volumes:
-            self._change(replace(self.facts, volumes=volumes))
+            self.set_facts(replace(self.facts, volumes=volumes))
 
-    def _change(self, facts: NodeFacts) -> None:
+    def set_facts(self, facts: NodeFacts) -> None:
         self.facts = facts
         if self.session and self.reachable and self.works:
             self.uplink.facts(facts, self.session)

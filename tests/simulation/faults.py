@@ -4,7 +4,7 @@ Faults of engines, disks, agents and clocks are for simulations that combine fea
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from random import Random
 from typing import Final
 
@@ -272,7 +272,7 @@ class MachineFaults:
         self.active = False
         for agent in self.agents.values():
             agent.engine.well()
-            agent.notice_engine()
+            notice_engine(agent)
         if self.control.ahead_ms:
             self._change_leader(0)
 
@@ -298,11 +298,11 @@ class MachineFaults:
     def _engine_hangs(self, agent: Agent) -> None:
         self.trace.add(f"{agent.name} engine hangs")
         agent.engine.hangs = True
-        self.clockwork.after(SILENT_AFTER_MS, agent.notice_engine)
+        self.clockwork.after(SILENT_AFTER_MS, lambda: notice_engine(agent))
 
         def well() -> None:
             agent.engine.well()
-            agent.notice_engine()
+            notice_engine(agent)
 
         self._later(ENGINE_MS, well)
 
@@ -360,3 +360,10 @@ class MachineFaults:
                 deed()
 
         self.clockwork.after(self.rng.randint(*between), unless_over)
+
+
+def notice_engine(agent: Agent) -> None:
+    """Let the agent report whether its engine hangs."""
+    trouble = "the engine does not answer" if agent.engine.hangs else ""
+    if trouble != agent.facts.trouble:
+        agent.set_facts(replace(agent.facts, trouble=trouble))

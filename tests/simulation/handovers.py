@@ -14,6 +14,7 @@ from orb.spec import Dependency, Mode, Port, ServiceSpec
 from tests.factories import a_service_spec, a_task_spec, a_volume, an_app_spec
 from tests.simulation.checks import Violated
 from tests.simulation.control import Decide
+from tests.simulation.faults import notice_engine
 from tests.simulation.life import ROOMY
 from tests.simulation.people import ENVIRONMENT
 from tests.simulation.world import World
@@ -62,7 +63,7 @@ def release_onto_a_frozen_engine(seed: int, nodes: int, decide: Decide = decide)
     frozen = next(iter(world.agents.values()))
     frozen.engine.hangs = True
     _release(world, 15_000, a_service_spec("web", replicas=nodes))
-    frozen.notice_engine()
+    notice_engine(frozen)
     world.run(60_000)
     if world.control.state.releases[SHOP][1].status is not ReleaseStatus.DONE:
         raise Violated("a task waits for a frozen engine")
