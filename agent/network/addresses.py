@@ -173,8 +173,13 @@ class Holder(NamedTuple):
     name: str
     process: int
 
+    @property
+    def is_engine(self) -> bool:
+        """Whether it has the port for a container."""
+        return self.name in _ENGINE
+
     def __str__(self) -> str:
-        return f"{self.name} ({self.process}){_FOR_A_CONTAINER if self.name in _ENGINE else ''}"
+        return f"{self.name} ({self.process}){_FOR_A_CONTAINER if self.is_engine else ''}"
 
 
 class Holders:

@@ -91,7 +91,7 @@ class Neighbours:
 
     def _is_neighbour(self, holder: Holder | None) -> bool:
         """Whether it is no program of the cluster: ports of tasks and proxies are used at once."""
-        if holder is None or holder.process == os.getpid():
+        if holder is None or holder.is_engine or holder.process == os.getpid():
             return False
         process = self._proc / str(holder.process)
         try:

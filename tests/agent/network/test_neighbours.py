@@ -64,6 +64,12 @@ def test_a_server_of_the_cluster_gets_its_port_back(process: Path) -> None:
     assert neighbours.with_absent({}, [WEB], {}) == TAKEN
 
 
+def test_an_engine_does_not_whatever_its_control_group(process: Path) -> None:
+    neighbours = Neighbours(ManualClock(), process.parent)
+    neighbours.with_absent(TAKEN, [WEB], {WEB: NGINX[WEB]._replace(name="dockerd")})
+    assert neighbours.with_absent({}, [WEB], {}) == {}
+
+
 def an_agent(process: Path, clock: ManualClock, routes: list[Route]) -> Neighbours:
     """One that has a task of EDGE in CONTAINER, and the same folder as earlier ones."""
     reporter = Reporter()
