@@ -8,15 +8,16 @@ from fractions import Fraction
 from typing import Final
 
 from controlplane.routing.detours import Detours, detours_of
+from controlplane.routing.entry_points import EntryPoints
 from controlplane.routing.host_certificates import awaits_certificate, certificate_of
 from controlplane.routing.moved_entry_points import (
-    EntryPoints,
     Kept,
     MovedEntryPoints,
     first_port,
     is_reached,
     is_served,
 )
+from controlplane.routing.moved_names import Moves, plain
 from controlplane.routing.renumbered import Numbered, numbered_anew, renumbered, with_new_numbers
 from controlplane.state import certificates, claims
 from controlplane.state.former_revisions import app_spec_of, is_outgoing
@@ -62,12 +63,13 @@ def route_of(state: State, key: ServiceKey, moved: MovedEntryPoints | None = Non
     targets = _targets(state, service, moved)
     left, kept = moved.left_by(service), moved.kept_by(service)
     detours = detours_of(state, service, targets)
+    names, aliases = _names_in_use(service, moved.names_in(key.owner))
     return Route(
         service=key,
         place=service.place,
-        names=names_of(service),
+        names=names,
         networks=networks_of(service),
-        aliases=aliases_of(service),
+        aliases=aliases,
         on_node=_is_on_node(state, service),
         on_demand=service.spec.autoscale is not None and service.spec.autoscale.may_be_none,
         counts_requests=_counts_requests(service.spec),
@@ -75,6 +77,19 @@ def route_of(state: State, key: ServiceKey, moved: MovedEntryPoints | None = Non
         rules=tuple(_rules(state, service, left, kept, detours)),
         targets=targets,
     )
+
+
+def _names_in_use(service: Service, moves: Moves) -> tuple[tuple[str, ...], tuple[Alias, ...]]:
+    """Its names and aliases, without those left to another service and with those that it keeps."""
+    left = moves.left.get(service.key, ())
+    names = dict.fromkeys(one for one in names_of(service) if one not in left)
+    aliases = {one.name: one for one in aliases_of(service) if one.name not in left}
+    if service.key in moves.kept:
+        spec, kept = moves.kept[service.key]
+        before = replace(service, spec=spec)
+        names |= dict.fromkeys(one for one in names_of(before) if one in kept)
+        aliases |= {one.name: one for one in aliases_of(before) if one.name in kept}
+    return tuple(names)[:NAMES_PER_SERVICE_MAX], tuple(aliases.values())[:NAMES_PER_SERVICE_MAX]
 
 
 def route_of_removed(state: State, task: Task) -> Route:
@@ -132,7 +147,7 @@ def names_of(service: Service) -> tuple[str, ...]:
     """The network aliases of the service, in lower case."""
     endpoints = service.spec.task.container.networking.endpoints
     aliases = (alias for each in endpoints for alias in each.aliases)
-    names = dict.fromkeys(map(_plain, (*aliases, *_names_everywhere(service))))
+    names = dict.fromkeys(map(plain, (*aliases, *_names_everywhere(service))))
     for known in ("", service.key.service.lower()):
         names.pop(known, None)
     return tuple(names)[:NAMES_PER_SERVICE_MAX]
@@ -147,8 +162,8 @@ def aliases_of(service: Service) -> tuple[Alias, ...]:
     found: dict[str, dict[str, None]] = {}
     for endpoint in container.networking.endpoints:
         for alias in endpoint.aliases if endpoint.network in networks else ():
-            found.setdefault(_plain(alias), {})[networks[endpoint.network]] = None
-    everywhere = {service.key.service.lower(), *map(_plain, _names_everywhere(service))}
+            found.setdefault(plain(alias), {})[networks[endpoint.network]] = None
+    everywhere = {service.key.service.lower(), *map(plain, _names_everywhere(service))}
     return tuple(
         Alias(name=name, networks=tuple(where))
         for name, where in found.items()
@@ -159,11 +174,6 @@ def aliases_of(service: Service) -> tuple[Alias, ...]:
 def _names_everywhere(service: Service) -> tuple[str, str]:
     container = service.spec.task.container
     return container.container_name, in_names(container.hostname)
-
-
-def _plain(name: str) -> str:
-    """A name as it is looked up: a trailing dot only marks a fully qualified name."""
-    return name.lower().rstrip(".")
 
 
 def networks_of(service: Service) -> tuple[str, ...]:

@@ -2,53 +2,22 @@
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from math import inf
-from typing import Final, Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
+from controlplane.routing import moved_names
+from controlplane.routing.entry_points import NO_ENTRY_POINTS, ByEntryPoint, EntryPoint, EntryPoints
 from controlplane.routing.new_paths import NewPaths, has_served
 from controlplane.state import claims
 from controlplane.state.former_revisions import last_done
 from controlplane.state.indexes import served_by
 from controlplane.state.release_tasks import without_finished
+from controlplane.state.shares import is_in_steps
 from controlplane.state.tables import App, Service, State, Task
 from orb.ids import AppKey, ServiceKey
 from orb.lifecycle import NodeStatus, ReleaseStatus
 from orb.sidecars import inside_of, scaled_with
 from orb.spec import AppSpec, Protocol, PublishMode, ServiceSpec
-
-T = TypeVar("T")
-EntryPoint = claims.PortPlace | str
-"""An entry point for requests: a port of the nodes, or a host name with its path."""
-EntryPoints = Mapping[EntryPoint, None]
-NO_ENTRY_POINTS: Final[EntryPoints] = {}
-
-
-class ByEntryPoint(Generic[T]):
-    """Values by entry point. Services may have the same port at different addresses; a port at all
-    addresses is also that of each one."""
-
-    def __init__(self, found: Iterable[tuple[EntryPoint, T]]) -> None:
-        self._found: dict[EntryPoint, T] = {}
-        self._of_port: dict[tuple[int, str], dict[EntryPoint, T]] = {}
-        """The values of a port at each of its addresses."""
-        for entry_point, value in found:
-            self._found[entry_point] = value
-            if not isinstance(entry_point, str):
-                self._of_port.setdefault(entry_point[:2], {})[entry_point] = value
-
-    def overlapping(self, entry_point: EntryPoint) -> Mapping[EntryPoint, T]:
-        """The entry points that this one is, contains or is part of, with their values."""
-        if isinstance(entry_point, str):
-            wanted: tuple[EntryPoint, ...] = (entry_point,)
-        elif entry_point[2]:
-            wanted = (entry_point, (*entry_point[:2], ""))
-        else:
-            return self._of_port.get(entry_point[:2], {})
-        return {one: self._found[one] for one in wanted if one in self._found}
-
-    def get(self, entry_point: EntryPoint) -> T | None:
-        """The value of this entry point, or else of one that overlaps it."""
-        found = self.overlapping(entry_point)
-        return found.get(entry_point, next(iter(found.values()), None))
+from orb.traffic import Ingress
 
 
 class Kept(NamedTuple):
@@ -73,7 +42,21 @@ class MovedEntryPoints:
         self._moves: dict[AppKey, _Moves] = {}
         self._good: dict[AppKey, tuple[set[str], ByEntryPoint[bool]]] = {}
         self._sidecars: dict[AppKey, Mapping[str, Sequence[Service]]] = {}
-        self._paths = NewPaths(state, self._left_to_owners)
+        self._paths = NewPaths(state, self._left_to_owners, self._kept_rules)
+        self._names: dict[AppKey, moved_names.Moves] = {}
+
+    def names_in(self, app: AppKey) -> moved_names.Moves:
+        """The network aliases that move between its services."""
+        if app not in self._names:
+            state = self._state
+            self._names[app] = moved_names.moves_in(
+                state, app, lambda one: bool(_ready_tasks(state, one.key))
+            )
+        return self._names[app]
+
+    def _kept_rules(self, app: AppKey) -> Iterator[Ingress]:
+        for kept in self._moves_in(app).kept.values():
+            yield from (one for one in kept.spec.ingress if one.where in kept.entry_points)
 
     def left_by(self, service: Service) -> EntryPoints:
         """The entry points in the spec of the service at which others still answer."""
@@ -101,6 +84,7 @@ class MovedEntryPoints:
         """The remaining services between which an entry point moves, and those that await one."""
         moves, state = self._moves_in(app), self._state
         yield from (ServiceKey(*app, name) for name in {**moves.left, **moves.kept})
+        yield from (*self.names_in(app).left, *self.names_in(app).kept)
         known = state.apps.get(app)
         if known and state.releases[app][known.release].status is not ReleaseStatus.DONE:
             keys = (ServiceKey(*app, name) for name in state.services_of_app.get(app, ()))
@@ -335,7 +319,7 @@ def _moves(state: State, key: AppKey) -> _Moves:
             for before, spec in had.overlapping(now).items()
             if spec.name != name and now not in widened
         ]
-        if not others or _is_whole(state, service, service.revision):
+        if not others or (_is_whole(state, service, service.revision) and not is_in_steps(service)):
             continue
         for now, before, spec in others:
             if _answers(state, ServiceKey(*key, spec.name), entry_points_of(spec)[before]):

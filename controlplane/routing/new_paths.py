@@ -1,7 +1,7 @@
 """Paths that a release adds to a host: their requests stay with the shorter path that has had them,
 until a task can answer."""
 
-from collections.abc import Callable, Container, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator
 
 from controlplane.state.former_revisions import last_done
 from controlplane.state.tables import Service, State
@@ -30,9 +30,16 @@ def has_served(state: State, service: Service) -> tuple[bool, set[int]]:
 class NewPaths:
     """The answers are valid as long as the state does not change."""
 
-    def __init__(self, state: State, left_by: Callable[[Service], Container[object]]) -> None:
-        """*left_by* gives the entry points in the spec of a service at which others answer."""
-        self._state, self._left_by = state, left_by
+    def __init__(
+        self,
+        state: State,
+        left_by: Callable[[Service], Container[object]],
+        kept_in: Callable[[AppKey], Iterable[Ingress]],
+    ) -> None:
+        """*left_by* gives the entry points in the spec of a service at which others answer, and
+        *kept_in* the former rules with which these do."""
+        self._state, self._left_by, self._kept_in = state, left_by, kept_in
+        self._apps: set[AppKey] = set()
         self._done: dict[AppKey, frozenset[str]] = {}
         self._kept: dict[str, Ingress] = {}
         self._hosts: set[str] = set()
@@ -64,6 +71,9 @@ class NewPaths:
     def _kept_at(self, host: str) -> dict[str, Ingress]:
         """The rules in any app that are in use and not new; at least those of that host."""
         for key in () if host in self._hosts else self._state.hosted.get(host, ()):
+            if key.owner not in self._apps:
+                self._apps.add(key.owner)
+                self._kept.update({one.where: one for one in self._kept_in(key.owner)})
             if key not in self._services:
                 self._services.add(key)
                 service, done = self._state.services[key], self._done_in(key.owner)

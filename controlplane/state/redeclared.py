@@ -9,7 +9,7 @@ from dataclasses import replace
 from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import Final
 
-from controlplane.state import new_folders, outside_data
+from controlplane.state import new_folders, outside_data, route_warnings
 from controlplane.state.tables import Release, State
 from orb.container import NetworkSpec
 from orb.spec import AppSpec, VolumeSpec
@@ -21,12 +21,13 @@ Subnet = IPv4Network | IPv6Network
 
 
 def told(state: State, release: Release, earlier: AppSpec | None) -> Iterator[str]:
-    """A warning for each such volume and network, for new folders, and for data from before Orb."""
+    """Warnings for such volumes and networks, new folders, data from before Orb, and routes."""
     spec = release.spec
     yield from new_folders.told(state, release.app, spec, earlier)
     yield from outside_data.told(state, release.app, spec, earlier)
     if earlier is None or state.rules < WARNS_RULES:
         return
+    yield from () if release.restores else route_warnings.told(spec, earlier)
     volumes, networks = {one.name: one for one in earlier.volumes}, _networks(earlier)
     back = f"is the one of release {release.restores} again: data in another one stays there"
     for volume in spec.volumes:

@@ -39,6 +39,13 @@ def test_a_new_service_gets_its_path_with_its_first_ready_task() -> None:
     assert paths(with_api(task(2, "api/1", revision=2)), API) == ["/api/"]
 
 
+def test_it_also_waits_while_the_shorter_path_moves() -> None:
+    api = a_service("api", spec=spec("api", INSIDE, host=BELOW), revision=2)
+    front = a_service("front", spec=spec("front", INSIDE, host=ROOT), revision=2)
+    state = hosting([api, front, a_service(spec=spec("web", INSIDE))])
+    assert [paths(state, key) for key in (WEB, front.key, API)] == [["/"], [], []]
+
+
 def test_a_service_of_a_new_app_waits_too() -> None:
     state, app = with_api(), AppKey(WEB.environment, "blog")
     key = ServiceKey(*app, "api")
@@ -136,7 +143,7 @@ def test_the_rules_of_a_service_are_read_once_for_all_its_hosts() -> None:
         asked.append(service.key)
         return ()
 
-    assert list(NewPaths(hosting([api]), left_by).taken_over_by(api)) == []
+    assert list(NewPaths(hosting([api]), left_by, lambda _: ()).taken_over_by(api)) == []
     assert asked == [API]
 
 
