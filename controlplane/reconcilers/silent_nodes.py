@@ -260,7 +260,7 @@ def _stand_ins(survey: Survey) -> Iterator[CreateTasks]:
             continue
         if survey.data_home(place.replica.key) is not None or has_completed(place, survey.now):
             continue
-        if may_still_finish(place.service) or starts_no_tasks(survey, place.service):
+        if starts_no_tasks(survey, place.service):
             continue
         is_due = survey.now >= next_try_at(place) and not saves_last_attempt(survey, place)
         if not (is_due and may_have_stand_in(place.service)):
@@ -297,7 +297,7 @@ def may_have_stand_in(service: Service) -> bool:
     """Whether two copies do no harm and the service may run on any node."""
     spec = service.spec
     has_data = service.is_stateful or sole_writers.folders(service, spec.task)
-    return not (has_data or spec.is_global or runs_once(spec))
+    return not (has_data or spec.is_global or runs_once(spec) or may_still_finish(service))
 
 
 def informed_at(survey: Survey, wait_ms: int | None = None) -> Millis:

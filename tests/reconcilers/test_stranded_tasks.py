@@ -12,6 +12,7 @@ from tests.reconcilers.test_removed_work import JOB, SEED
 from tests.reconcilers.test_stopped_engine import STOP_FIRST, WEB, tell_of_engine
 
 FIRST = replace(WEB, update=STOP_FIRST)
+STEP = replace(WEB, may_finish=True)
 DB = a_service_spec(replicas=1, mounts=(a_volume(),))
 
 
@@ -32,7 +33,9 @@ def test_it_starts_on_another_node(spec):
     assert toy.release()[1] is (ReleaseStatus.ROLLING if spec is JOB else ReleaseStatus.DONE)
 
 
-@pytest.mark.parametrize(("spec", "node"), [(WEB, "n2"), (FIRST, "n1"), (SEED, "n1"), (DB, "n1")])
+@pytest.mark.parametrize(
+    ("spec", "node"), [(WEB, "n2"), (FIRST, "n1"), (SEED, "n1"), (DB, "n1"), (STEP, "n1")]
+)
 def test_one_that_may_have_started_moves_only_if_two_do_no_harm(spec, node):
     assert stranded(spec, state=TaskState.STARTING).where(f"{spec.name}/1") == [node]
 
