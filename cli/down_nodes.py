@@ -33,7 +33,7 @@ async def warning_of_unreached_nodes(
     if (back := await _warn(client, environment, apps)) and seconds is not None:
         note(still_stopping(back))
         what = f"containers of lost tasks on {listed(back)} are stopping"
-        await finish(_until_stopped(client, environment, apps), seconds, what)
+        await finish(_until_stopped(client, back), seconds, what)
 
 
 def still_stopping(nodes: list[str]) -> str:
@@ -41,29 +41,32 @@ def still_stopping(nodes: list[str]) -> str:
     return f"  waiting until the containers of lost tasks have stopped on {listed(nodes)}"
 
 
-async def _until_stopped(client: "Client", environment: str, apps: Iterable[str]) -> None:
-    for app in apps:
-        async for found in client.watch(_of_app(environment, app)):
+def may_still_stop(view: NodeView) -> bool:
+    """For a node that was stopping lost tasks. The leader knows nothing of that while the agent
+    reconnects, and has no usage of it then."""
+    return view.stops_lost_tasks or (view.used is None and view.state != "down")
+
+
+async def _until_stopped(client: "Client", nodes: Iterable[str]) -> None:
+    for name in nodes:
+        async for found in client.watch(Query(kind="nodes", name=name)):
             views = cast("tuple[NodeView, ...]", found)
-            if not any(view.stops_lost_tasks for view in views):
+            if not any(map(may_still_stop, views)):
                 warn_of_down_nodes(views)
                 break
 
 
-def _of_app(environment: str, app: str) -> Query:
-    """The servers leave out nodes that surely have nothing of the app."""
-    return Query(kind="nodes", environment=environment, app=app, unreached=True)
-
-
 async def _warn(client: "Client", environment: str, apps: Iterable[str]) -> list[str]:
-    """Returns the nodes that still stop lost tasks."""
+    """The servers leave out nodes that surely have nothing of the apps. Returns those that still
+    stop lost tasks."""
     import asyncio
 
     views: dict[str, NodeView] = {}
     try:
         for app in apps:
+            query = Query(kind="nodes", environment=environment, app=app, unreached=True)
             async with asyncio.timeout(LAST_LOOK_S):
-                found = cast("tuple[NodeView, ...]", await client.get(_of_app(environment, app)))
+                found = cast("tuple[NodeView, ...]", await client.get(query))
             views.update((view.name, view) for view in found)
     except (OrbError, TimeoutError):  # the work is done, even if this is not known
         note(

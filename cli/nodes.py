@@ -6,7 +6,7 @@ import click
 
 from cli import older_servers
 from cli.completion import complete_name
-from cli.down_nodes import still_stopping, warn_of_down_nodes
+from cli.down_nodes import may_still_stop, still_stopping, warn_of_down_nodes
 from cli.fetching import fetch_for_drain
 from cli.formatting import count, duration, listed, now, plain, until
 from cli.outages import despite_outage
@@ -306,6 +306,7 @@ async def _until_empty(client: "Client", nodes: tuple[str, ...]) -> None:
     most: dict[str, int] = {}
     told: set[str] = set()
     begun: set[str] = set()
+    returned: set[str] = set()
     async for views in client.watch(Query(kind="nodes")):
         draining = [view for view in views if isinstance(view, NodeView) and view.name in nodes]
         await _check_not_ended(client, draining, begun)
@@ -316,10 +317,14 @@ async def _until_empty(client: "Client", nodes: tuple[str, ...]) -> None:
         lines = [_line(view, most[view.name], bars=screen.live) for view in counted]
         lines += [_awaited(view) for view in draining if view.jobs]
         lines += [_moving(view) for view in draining if view.moving]
-        lines += [still_stopping([view.name]) for view in draining if view.stops_lost_tasks]
-        is_empty = not any(view.tasks or view.obstacles for view in draining)
+        returned.update(view.name for view in draining if view.stops_lost_tasks)
+        stopping = [one.name for one in draining if one.name in returned and may_still_stop(one)]
+        lines += [still_stopping(stopping)] if stopping else []
+        is_empty = not (stopping or any(view.tasks or view.obstacles for view in draining))
         obstacles = [] if is_empty else [plain(why) for why in await _obstacles(client, draining)]
-        is_stuck = not is_empty and all(view.tasks == view.tied_tasks for view in draining)
+        is_stuck = not (is_empty or stopping) and all(
+            view.tasks == view.tied_tasks for view in draining
+        )
         lines += [] if is_stuck else [f"  {why}" for why in obstacles]
         if screen.live:
             screen.draw(lines)

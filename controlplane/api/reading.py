@@ -126,7 +126,7 @@ class Reading:
             pending=parts.leader.pending,
             withheld=parts.dispatcher.withheld(),
             with_lost_containers={
-                one.node for one in parts.dispatcher.sessions if one.has_lost_containers
+                one.node for one in parts.dispatcher.sessions if one.lost_containers.may_run
             },
             why_data_waits=view.why_data_waits,
             usage=parts.dispatcher.usage,

@@ -20,20 +20,21 @@ def may_run(report: Report) -> bool:
 def connected(state: State, session: Session, reports: Sequence[Report]) -> None:
     """Process the reports of all tasks that the agent has."""
     tasks = (state.tasks.get(one.task) for one in reports if may_run(one))
-    session.has_lost_containers = any(task is None or task.ended for task in tasks)
+    session.lost_containers.may_run = any(task is None or task.ended for task in tasks)
 
 
 def heard(state: State, session: Session) -> None:
     """Process any message: the session of a frozen agent can outlast its tasks."""
     node = state.nodes.get(session.node)
-    if node is not None and node.status is NodeStatus.DOWN:
-        session.has_lost_containers = True
+    is_down = node is not None and node.status is NodeStatus.DOWN
+    session.lost_containers.may_run |= is_down and session.lost_containers.was_up
+    session.lost_containers.was_up = not is_down
 
 
 def counted(state: State, session: Session, version: int, usage: Usage | None) -> None:
     """Process a heartbeat of an agent that has the assignments of this *version*. While its engine
     does not answer, it may not have taken them."""
     can_work = session.facts is not None and not session.facts.trouble
-    if session.has_lost_containers and usage is not None and can_work:
+    if session.lost_containers.may_run and usage is not None and (can_work or not usage.tasks):
         is_clean = session.has_only_told(version, usage.tasks) and not session.is_behind(state)
-        session.has_lost_containers = not is_clean
+        session.lost_containers.may_run = not is_clean

@@ -3,6 +3,7 @@
 import asyncio
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from controlplane.dispatcher.assignments import (
@@ -40,6 +41,15 @@ SILENT_S_MAX: Final = 10.0
 """A session that is silent for this long, in seconds, has a dead connection and is ended."""
 
 
+@dataclass(slots=True)
+class LostContainers:
+    """What `controlplane.dispatcher.lost_containers` knows of a node."""
+
+    may_run: bool = False
+    was_up: bool = False
+    """Whether the node was not down at the last message of its agent."""
+
+
 class Session:
     """The session of a connected agent."""
 
@@ -62,8 +72,7 @@ class Session:
         self.certified = UNDATED
         self.registered = False
         """Whether the state has contained its node."""
-        self.has_lost_containers = False
-        """Whether containers of lost tasks may still run there."""
+        self.lost_containers = LostContainers()
         self.ended: OrbError | None = None
         """The reason for which the server ends the session."""
         self._told: Wanted | None = None

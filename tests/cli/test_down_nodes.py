@@ -1,11 +1,13 @@
 """Commands that stop tasks do not let a node that is down pass for a stopped one."""
 
 import asyncio
+from dataclasses import replace
 
 import pytest
 
 from cli.client import Client
 from cli.queries import Query
+from orb.cluster import Amounts
 from orb.errors import Unavailable
 from orb.v1 import control_pb2 as pb
 from tests.cli.conftest import Orbctl
@@ -126,3 +128,23 @@ def test_a_stop_waits_for_a_node_that_is_back_with_lost_tasks(
         3,
         "  waiting until the containers of lost tasks have stopped on n1",
     )
+
+
+@pytest.mark.parametrize(("used", "code"), [(None, 3), (Amounts(), 0)], ids=["away", "done"])
+@pytest.mark.parametrize("command", ["drain n1 -y", "scale shop.web=0"])
+def test_that_wait_outlasts_the_session_of_the_agent(
+    orbctl, cluster, monkeypatch, command, used, code
+):
+    async def watch(client, query):
+        if query.kind != "nodes":
+            async for views in usual(client, query):
+                yield views
+        yield (back,)
+        yield (replace(back, stops_lost_tasks=False, used=used),)
+        await asyncio.Event().wait()
+
+    back = a_node_view("n1", tasks=0, availability="draining", stops_lost_tasks=True)
+    cluster.nodes, cluster.services, usual = [back], [a_service_view()], Client.watch
+    cluster.releases = [a_release_view(2, status="done", current=True)]
+    monkeypatch.setattr(Client, "watch", watch)
+    assert orbctl(*command.split(), "--timeout", "1s").exit_code == code

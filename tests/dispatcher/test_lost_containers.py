@@ -25,10 +25,10 @@ def returned(state, reports, trouble=""):
 
 
 def after_heartbeats(state, session, *counts):
-    seen = [session.has_lost_containers]
+    seen = [session.lost_containers.may_run]
     for tasks in counts:
         lost_containers.counted(state, session, 1, Usage(tasks=tasks))
-        seen.append(session.has_lost_containers)
+        seen.append(session.lost_containers.may_run)
     return seen
 
 
@@ -36,7 +36,7 @@ def after_heartbeats(state, session, *counts):
     ("task", "report", "trouble", "expected"),
     [
         (TaskState.LOST, a_report(1), "", [True, True, False]),
-        (TaskState.LOST, a_report(1), "no engine", [True, True, True]),
+        (TaskState.LOST, a_report(1), "no engine", [True, True, False]),
         (TaskState.LOST, a_report(9), "", [True, True, False]),
         (TaskState.LOST, replace(a_report(1), state=TaskState.FAILED), "", [False] * 3),
         (TaskState.RUNNING, a_report(1), "", [False] * 3),
@@ -48,11 +48,14 @@ def test_the_agent_counts_them_until_they_are_gone(task, report, trouble, expect
     assert after_heartbeats(state, returned(state, [report], trouble), 1, 0) == expected
 
 
-def test_a_session_can_outlast_the_tasks_of_a_frozen_agent():
-    state = a_state_with(replace(a_node("n1"), status=NodeStatus.DOWN))
+@pytest.mark.parametrize("first", [NodeStatus.READY, NodeStatus.DOWN])
+def test_only_a_session_from_before_can_outlast_the_tasks_of_a_frozen_agent(first):
+    state = a_state_with(a_node("n1"))
     session = returned(state, [])
-    lost_containers.heard(state, session)
-    assert after_heartbeats(state, session, 1, 0) == [True, True, False]
+    for status_of_node in (first, NodeStatus.DOWN):
+        state.nodes["n1"] = replace(a_node("n1"), status=status_of_node)
+        lost_containers.heard(state, session)
+    assert after_heartbeats(state, session, 1, 0) == [first is NodeStatus.READY] * 2 + [False]
 
 
 def test_a_drain_waits_and_status_tells():
