@@ -1,14 +1,15 @@
 """Remembers work that had completed when a release changed it, such as a tool that then restores
 another dump. Going back to its former version would restore the former dump again."""
 
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 from dataclasses import replace
 from typing import Final
 
 from controlplane.state import diffs, externals, release_tasks
 from controlplane.state.former_revisions import is_off
 from controlplane.state.tables import Release, Service, State
-from orb.combined_specs import needed_by
+from orb.colocation import joined_by
+from orb.combined_specs import limited, needed_by
 from orb.ids import ServiceKey
 from orb.spec import AppSpec, ContainerSpec, RestartCondition, ServiceSpec, TaskSpec
 
@@ -33,19 +34,32 @@ def remember(state: State, made: Release, before: Iterable[Service]) -> None:
         kept[made.number] = replace(kept[made.number], changed_work=names)
 
 
-def among(state: State, then: Release, spec: AppSpec) -> set[str]:
-    """Such work that *spec*, which restores the release *then*, would run again although nothing
-    that runs needs it; with the finished work that depends on it."""
+def left_out(state: State, then: Release, spec: AppSpec) -> AppSpec:
+    """*spec*, which restores the release *then*, without such work that only finished work depends
+    on. It has no services if there is nothing else."""
     known = diffs.by_name(spec)
     work = {name for name in known if would_repeat(state, then, known[name])}
     if not work:
-        return work
+        return spec
+    waiting = {name for name in known if _waits_to_repeat(state, then, known[name])}
     finished = {name for name in known if _stays_finished(state, then, known[name])}
-    needed = set(needed_by(known.keys() - work - finished, known))
+    needed = set(needed_by(known.keys() - work - waiting - finished, known))
+    joined = (name for one in finished for name in joined_by(known[one].task.container))
+    needed.update(needed_by(joined, known))
     work -= needed
-    return work | {
-        name for name in finished - needed if work.intersection(needed_by([name], known))
-    }
+    work |= {name for name in waiting - needed if work.intersection(needed_by([name], known))}
+    services = [_without(work, one) for one in spec.services if one.name not in work]
+    return replace(limited(spec, services), volumes=spec.volumes) if work else spec
+
+
+def is_all_of(state: State, then: Release) -> bool:
+    """Whether a return to the release would only repeat such work."""
+    return bool(then.spec.services) and not left_out(state, then, then.spec).services
+
+
+def _without(names: Container[str], service: ServiceSpec) -> ServiceSpec:
+    needs = tuple(one for one in service.depends_on if one.service not in names)
+    return replace(service, depends_on=needs)
 
 
 def would_repeat(state: State, then: Release, old: ServiceSpec) -> bool:
@@ -66,23 +80,36 @@ def is_server(spec: ServiceSpec) -> bool:
     return not spec.is_job and (restarts or serves)
 
 
-def _stays_finished(state: State, then: Release, old: ServiceSpec) -> bool:
-    """Whether it is work that has completed as *old*, and no release has changed since."""
+def _unchanged(state: State, then: Release, old: ServiceSpec) -> Service | None:
+    """The service, if it is no server and still has the version *old*."""
     service = state.services.get(ServiceKey(*then.app, old.name))
-    if service is None or is_server(old) or not _task(then, service.spec).runs_as(_task(then, old)):
+    if service is None or is_server(old):
+        return None
+    return service if _task(then, service.spec).runs_as(_task(then, old)) else None
+
+
+def _stays_finished(state: State, then: Release, old: ServiceSpec) -> bool:
+    service = _unchanged(state, then, old)
+    return service is not None and release_tasks.has_completed(state, service)
+
+
+def _waits_to_repeat(state: State, then: Release, old: ServiceSpec) -> bool:
+    """Whether it had completed, and waits for a dependency that has restarted it. It would run as
+    soon as that is gone."""
+    service = _unchanged(state, then, old)
+    if service is None or service.opened == service.revision:
         return False
-    return release_tasks.has_completed(state, service) or _had_completed(state, then, old)
+    restart = state.releases[then.app].get(service.revision)
+    return restart is not None and old.name in restart.changed_work
 
 
 def _had_completed(state: State, then: Release, old: ServiceSpec) -> bool:
-    """Whether a later release has found this version completed, before any has changed it."""
+    """Whether this version had completed when a later release first changed or removed it."""
     kept = state.releases[then.app]
     for later in (kept[number] for number in sorted(kept) if number > then.number):
-        if old.name in later.changed_work or old.name in later.removed_work:
-            return True
         new = next((one for one in later.spec.services if one.name == old.name), None)
         if new is None or not _task(then, new).runs_as(_task(then, old)):
-            break
+            return old.name in later.changed_work or old.name in later.removed_work
     return False
 
 

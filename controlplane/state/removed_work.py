@@ -61,9 +61,10 @@ def remember_earlier(state: State) -> None:
 def left_out(state: State, then: Release, spec: AppSpec, named: _Named | None = None) -> AppSpec:
     """*spec*, which restores the release *then*, without such work that no other service needs.
     If only *named* services return, these stay."""
+    if not named and (rest := changed_work.left_out(state, then, spec)).services:
+        spec = rest
     known = diffs.by_name(spec)
     work = set(_returning(state, then, spec, named or {}))
-    work |= set() if named else changed_work.among(state, then, spec)
     work |= set(_idle_users(state, then.app, spec, work)).difference(named or ())
     staying = _required_by(known.keys() - work, spec)
     if not staying or len(staying) == len(known):
@@ -164,10 +165,12 @@ def notes(state: State, then: Release, spec: AppSpec, named: _Named) -> Iterator
             yield f"{name} runs again, although it had ended before it was removed"
     for name in sorted(known.keys() - named.keys()):
         if changed_work.would_repeat(state, then, known[name]):
-            yield f"{name} runs again in its former version, because another service depends on it"
+            yield f"{name} runs again in its former version, although that had completed"
     for name in _missing(then, spec):
         number = _last_with(state, then, name).number
-        how = f"`orbctl undo {then.app.app} {name} {number}` runs it again"
+        others = sorted(set(needed_by([name], diffs.by_name(then.spec))) - known.keys() - {name})
+        too = f", and {', '.join(others)} too" if others else ""
+        how = f"`orbctl undo {then.app.app} {name} {number}` runs it again{too}"
         is_changed = name in diffs.by_name(
             state.releases[then.app][state.apps[then.app].release].spec
         )
@@ -189,10 +192,12 @@ def note_of_rollback(state: State, then: Release, spec: AppSpec, option: str = "
     if not names:
         return ""
     more = f" and {len(names) - NAMES_MAX} more" if names[NAMES_MAX:] else ""
-    undo = f"orbctl undo {then.app.app} {names[0]} {then.number}{option}"
+    known = diffs.by_name(then.spec)
+    first = min(names, key=lambda name: len(set(names).intersection(needed_by([name], known))))
+    undo = f"orbctl undo {then.app.app} {first} {then.number}{option}"
     return (
         f"; the rollback leaves out finished work: {', '.join(names[:NAMES_MAX])}"
-        f"{more} (`{undo}` runs {names[0]} again)"
+        f"{more} (`{undo}` runs {first} again)"
     )
 
 

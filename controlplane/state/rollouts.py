@@ -5,6 +5,7 @@ from dataclasses import replace
 from typing import Final, NamedTuple
 
 from controlplane.state import (
+    changed_work,
     counts,
     diffs,
     environments,
@@ -239,7 +240,7 @@ def last_good(state: State, now: Release) -> Release | None:
 def _way_back(state: State, now: Release, command: RollBack) -> _WayBack | None:
     """The app after the rollback; None without an earlier good release."""
     good = last_good(state, now)
-    if good is None or good.spec == now.spec:
+    if good is None or good.spec == now.spec or changed_work.is_all_of(state, good):
         return None
     spec, who = with_later_counts(state, good, now, command.service), ""
     but = "" if spec == good.spec else ", with the replicas that were asked for since"

@@ -6,7 +6,7 @@ import pytest
 
 from controlplane.api.look import Filter
 from controlplane.api.status import status
-from controlplane.state.commands import ReportTasks, RollBack, UndoRelease
+from controlplane.state.commands import ReportTasks, RestartServices, RollBack, UndoRelease
 from orb.lifecycle import ReleaseStatus, TaskState
 from orb.spec import Condition, Dependency, RestartCondition
 from orb.work import Report
@@ -46,6 +46,12 @@ class Shop(Toy):
     @property
     def restored(self):
         return [dump for dump in self._runs.values() if dump != "typo"]
+
+
+def end_with_0(shop):
+    old = next(task for task in shop.state.tasks.values() if task.replica.service == "seed")
+    ended = Report(task=old.id, state=TaskState.STOPPED, exit_code=0)
+    shop.do(ReportTasks(node=old.node, reports=(ended,)))
 
 
 @TOOLS
@@ -93,7 +99,7 @@ def test_a_step_that_a_service_depends_on_runs_again(required):
     web = replace(WEB, depends_on=(need,))
     shop = Shop([restoring(SEED, "may"), web], [restoring(SEED, "june"), web])
     assert shop.do(UndoRelease(app=SHOP)).details[-1] == (
-        "seed runs again in its former version, because another service depends on it"
+        "seed runs again in its former version, although that had completed"
     )
     shop.run(120)
     assert shop.restored == ["may", "june", "may"]
@@ -122,7 +128,28 @@ def test_a_finished_tool_that_depends_on_it_does_not_bring_it_back(restart):
     need = Dependency(service="seed", condition=Condition.COMPLETED, restart=restart)
     index = replace(restoring(SEED, "index"), name="index", depends_on=(need,))
     shop = Shop(*([index, restoring(SEED, dump), WEB] for dump in ("may", "typo")))
-    assert (shop.restored, images(shop)) == (["may", "index"], {"web": "app:v1"})
+    staying = {"web"} if restart else {"index", "web"}
+    assert (shop.restored, set(images(shop))) == (["may", "index"], staying)
+    assert status(a_look(shop.state), Filter()).rollouts[0].endswith("runs seed again)")
+    shop.apply_app(index, restoring(SEED, "june"), WEB)
+    shop.run(120)
+    assert shop.restored == ["may", "index", "june", *["index"] * restart]
+
+
+def test_an_app_with_nothing_else_is_not_rolled_back():
+    shop = Shop([restoring(SEED, "may")], [restoring(SEED, "typo")])
+    assert (shop.restored, shop.release()[:2]) == (["may"], (2, ReleaseStatus.FAILED))
+
+
+def test_a_worker_that_has_ended_once_and_was_restarted_returns():
+    shop = Shop([restoring(RETRIED, "huge"), WEB])
+    end_with_0(shop)
+    shop.do(RestartServices(app=SHOP, services=("seed",)))
+    shop.run(120)
+    shop.apply_app(restoring(RETRIED, "typo"), WEB)
+    shop.run(120)
+    shop.do(UndoRelease(app=SHOP, to=1))
+    assert set(images(shop)) == {"seed", "web"}
 
 
 def test_its_run_is_remembered_after_many_failures_of_the_next():
@@ -141,9 +168,7 @@ def test_its_run_is_remembered_after_many_failures_of_the_next():
 def test_a_worker_that_ends_with_0_during_the_release_returns():
     shop = Shop([restoring(RETRIED, "huge"), WEB])
     shop.apply_app(restoring(RETRIED, "typo"), WEB)
-    old = next(task for task in shop.state.tasks.values() if task.replica.service == "seed")
-    ended = Report(task=old.id, state=TaskState.STOPPED, exit_code=0)
-    shop.do(ReportTasks(node=old.node, reports=(ended,)))
+    end_with_0(shop)
     shop.run(120)
     assert set(images(shop)) == {"seed", "web"}
 
