@@ -60,6 +60,12 @@ class Servers:
             theirs = (member.address, known.get(member.name, ""))
             if member.name == name and theirs == (peer, client):
                 return pb.AddServerReply(changed=False)
+            if member.name == name and member.role is Role.LEARNER:
+                raise Conflict(
+                    f"{name} was added at {theirs[1]} (for the other servers: {theirs[0]}), and "
+                    "has no vote yet",
+                    remedy=f"to correct that, run `orbctl server replace {name} {name}=HOST`",
+                )
             if member.name == name:
                 raise Conflict(
                     f"{name} is already a server of this cluster, at {theirs[1]} (for the "

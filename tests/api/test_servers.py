@@ -275,3 +275,10 @@ def test_the_access_of_a_removed_server_is_withdrawn_once_or_not_beside_outdated
         return counts
 
     assert serve(tmp_path, story) == [0, 1]
+
+
+def test_a_learner_with_a_wrong_address_is_told_to_replace_it() -> None:
+    with pytest.raises(Conflict) as refused:
+        added(adding("s3", "c:7400", "c:7501"))
+
+    assert refused.value.remedy == "to correct that, run `orbctl server replace s3 s3=HOST`"
