@@ -15,7 +15,7 @@ from controlplane.scheduler.moved_data import await_reports
 from controlplane.scheduler.new_volumes import NewVolumes
 from controlplane.scheduler.pending import placement_requests
 from controlplane.scheduler.placement_request import Demand, Demands, PlacementRequest
-from controlplane.scheduler.preempt import Preemption, preempted_by
+from controlplane.scheduler.preempt import Preemption, costs_too_much, preempted_by
 from controlplane.scheduler.reservations import Reservation, Reservations, coming
 from controlplane.scheduler.returning_apps import ReturningApps
 from controlplane.scheduler.room import Room
@@ -311,7 +311,7 @@ class Pass:
         if waits is not None:
             return waits
         found = self._preemption.preempt(request, at)
-        if found is None:
+        if found is None or costs_too_much(self.state, task, found[0]):
             return None
         victims, row = found
         stopped = tuple(victim.task for victim in victims)

@@ -28,6 +28,7 @@ NODES_WEIGHED_MAX: Final = 8
 COSTS: Final = 6
 """A victim can move (0), may lose its only run (2), or must wait for its node (4). The only replica
 of a service costs one more."""
+_CANNOT_MOVE: Final = 2
 
 
 class Victim(NamedTuple):
@@ -54,6 +55,17 @@ def why_displaced(state: State, key: ReplicaKey) -> str:
     other = state.tasks.get(last.makes_room_for)
     name = "" if other is None else f" of {other.replica.app}.{other.replica.name}"
     return f"it was displaced by {'the' if name else 'a'} higher priority{name}"
+
+
+def costs_too_much(state: State, task: Task, victims: Sequence[Victim]) -> bool:
+    """Whether the task only needs room beside the one that it updates, and a victim could not just
+    move. That one would stay down: other tasks of the update take the room that becomes free."""
+    old = (one for one in state.tasks_in(task.replica) if one.revision != task.revision)
+    nodes = (state.nodes.get(one.node) for one in old if one.wanted and one.ready and one.node)
+    if not any(node and node.schedulable for node in nodes):
+        return False
+    ranks = (divmod(one.level, COSTS) for one in victims)
+    return any(priority > Priority.LOW and cost >= _CANNOT_MOVE for priority, cost in ranks)
 
 
 def room_being_made(state: State) -> dict[TaskId, NodeName]:

@@ -23,6 +23,7 @@ from tests.factories import (
     a_state_with,
     a_task,
     a_task_spec,
+    a_volume,
     some_resources,
 )
 
@@ -420,3 +421,39 @@ def test_a_task_that_was_to_stand_better_gets_room_once_its_replica_has_no_other
     )
 
     assert decide_and_apply(state) == ([], [1])
+
+
+@pytest.mark.parametrize(
+    ("mounts", "priority", "is_ready", "stopped"),
+    [
+        ((a_volume(),), NORMAL, True, []),
+        ((a_volume(),), LOW, True, [1]),
+        ((a_volume(),), NORMAL, False, [1]),
+        ((), NORMAL, True, [1]),
+    ],
+    ids=["a database", "of low priority", "for a repair", "a stateless one"],
+)
+def test_the_second_task_of_an_update_displaces_only_what_can_move(
+    mounts, priority, is_ready, stopped
+):
+    needs = some_resources(cpus=1, memory_mib=1)
+    db = a_service_spec("db", replicas=1, needs=needs, mounts=mounts, priority=priority)
+    high = replace(a_kind("high", 1, HIGH), revision=2)
+    high = replace(high, key=high.key._replace(app="blog"))
+    old, new = (
+        replace(one, replica=one.replica._replace(app="blog"))
+        for one in (
+            replace(a_task(2, "high/1", node="n1", priority=HIGH), ready=is_ready),
+            a_task(3, "high/1", priority=HIGH, revision=2),
+        )
+    )
+    state = a_state_with(
+        a_node("n1", cpus=2),
+        a_service("db", spec=db),
+        high,
+        a_task(1, "db/1", node="n1", priority=priority),
+        old,
+        new,
+        specs={(high.key, 1): high.spec.task},
+    )
+    assert decide_and_apply(state) == ([], stopped)
