@@ -1,4 +1,4 @@
-"""The names that a service may call, as far as its manifest shows them."""
+"""The names that a service may call, as far as its manifest shows them, and its own aliases."""
 
 import re
 from collections.abc import Iterator
@@ -21,3 +21,15 @@ def mentioned(service: ServiceSpec, skipped: re.Pattern[str] | None = None) -> I
     )
     for text in (*values, *arguments):
         yield from _WORD.findall(text)
+
+
+def plain(name: str) -> str:
+    """A name as it is looked up: a trailing dot only marks a fully qualified name."""
+    return name.lower().rstrip(".")
+
+
+def aliases_in(spec: ServiceSpec) -> set[str]:
+    """Its network aliases and its `container_name`, as they are looked up."""
+    container = spec.task.container
+    aliases = (alias for each in container.networking.endpoints for alias in each.aliases)
+    return set(map(plain, (*aliases, container.container_name))) - {""}

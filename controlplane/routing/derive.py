@@ -17,7 +17,7 @@ from controlplane.routing.moved_entry_points import (
     is_reached,
     is_served,
 )
-from controlplane.routing.moved_names import Moves, plain
+from controlplane.routing.moved_names import Moves
 from controlplane.routing.renumbered import Numbered, numbered_anew, renumbered, with_new_numbers
 from controlplane.state import certificates, claims
 from controlplane.state.former_revisions import app_spec_of, is_outgoing
@@ -28,6 +28,7 @@ from controlplane.state.tables import Service, State, Task
 from orb.colocation import service_in
 from orb.container import DEFAULT_NETWORK
 from orb.ids import NodeName, ReplicaKey, ServiceKey
+from orb.mentions import plain
 from orb.placeholders import in_names
 from orb.routes import (
     LISTENS_PER_SERVICE_MAX,

@@ -1,6 +1,7 @@
 """Ports and host names that a release moves: which service answers until it is done."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from functools import partial
 from math import inf
 from typing import NamedTuple
 
@@ -11,7 +12,6 @@ from controlplane.state import claims
 from controlplane.state.former_revisions import last_done
 from controlplane.state.indexes import served_by
 from controlplane.state.release_tasks import without_finished
-from controlplane.state.shares import is_in_steps
 from controlplane.state.tables import App, Service, State, Task
 from orb.ids import AppKey, ServiceKey
 from orb.lifecycle import NodeStatus, ReleaseStatus
@@ -48,9 +48,8 @@ class MovedEntryPoints:
     def names_in(self, app: AppKey) -> moved_names.Moves:
         """The network aliases that move between its services."""
         if app not in self._names:
-            state = self._state
             self._names[app] = moved_names.moves_in(
-                state, app, lambda one: bool(_ready_tasks(state, one.key))
+                self._state, app, partial(_ready_tasks, self._state)
             )
         return self._names[app]
 
@@ -319,7 +318,7 @@ def _moves(state: State, key: AppKey) -> _Moves:
             for before, spec in had.overlapping(now).items()
             if spec.name != name and now not in widened
         ]
-        if not others or (_is_whole(state, service, service.revision) and not is_in_steps(service)):
+        if not others or _is_whole(state, service, service.revision):
             continue
         for now, before, spec in others:
             if _answers(state, ServiceKey(*key, spec.name), entry_points_of(spec)[before]):

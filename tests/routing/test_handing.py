@@ -12,7 +12,7 @@ from orb.ids import ServiceKey
 from orb.lifecycle import ReleaseStatus
 from orb.routes import Listen, Route, Rule
 from orb.spec import Port, ServiceSpec
-from orb.traffic import TLS_AUTO, TLS_OFF, Ingress, RolloutSpec
+from orb.traffic import TLS_AUTO, TLS_OFF, Ingress
 from orb.work import BoundPort
 from tests.factories import (
     a_node,
@@ -214,12 +214,3 @@ def test_the_former_owner_of_a_host_answers_the_challenges_of_the_new_one(
         (),
         (Rule(host=HOST.host, target=80, challenge=challenge),),
     ]
-
-
-def test_a_host_stays_with_its_service_while_the_new_one_is_in_steps() -> None:
-    steps = RolloutSpec(steps=(1, 100))
-    front = replace(spec("front", INSIDE, host=HOST), rollout=steps)
-    services = [a_service("front", spec=front, revision=2), a_service(spec=spec("web", INSIDE))]
-    tasks = (task(1, "web/1"), task(2, "front/1", revision=2))
-    state = state_after(spec("web", INSIDE, host=HOST), services, *tasks)
-    assert [len(the_route(state, key).rules) for key in (WEB, FRONT)] == [1, 0]

@@ -49,6 +49,7 @@ BLUE, GREEN = service("blue", "backend"), service("green", "Backend")
         ([BLUE], [service("blue"), GREEN], [["blue"], ["green"]]),
         ([BLUE], [GREEN], [["blue"], ["green"]]),
         ([service("backend")], [GREEN], [[], ["green"]]),
+        ([BLUE], [service("blue"), GREEN, service("nginx")], [["green"], ["green"]]),
         ([service("blue")], [service("blue"), GREEN], [["green"], ["green"]]),
         (
             [BLUE],
@@ -56,7 +57,14 @@ BLUE, GREEN = service("blue", "backend"), service("green", "Backend")
             [["green"], ["green"]],
         ),
     ],
-    ids=["both stay", "a rename", "the name of a service", "a new name", "a database"],
+    ids=[
+        "both stay",
+        "a rename",
+        "the name of a service",
+        "a new caller",
+        "a new name",
+        "a database",
+    ],
 )
 def test_it_moves_when_its_new_service_is_ready(before, after, expected):
     assert names_during(before, after) == expected
@@ -103,4 +111,18 @@ def test_so_does_a_strip_that_changes_with_the_version():
     assert warning == (
         f"warning: the changed `strip` of {rule.where} applies at once, also to old replicas of a. "
         "First release a version that answers both paths"
+    )
+
+
+def test_a_proxy_in_front_gets_a_remedy_without_a_cycle():
+    edge = replace(with_port(service("b"), Protocol.UDP), depends_on=(Dependency(service="a"),))
+    (warning,) = warnings([with_port(service("a"), Protocol.UDP)], [service("a"), edge])
+    assert warning.endswith("in `expose`, and let it listen there until the next release")
+
+
+def test_callers_of_a_name_that_moves_are_to_be_restarted():
+    (warning,) = warnings([BLUE], [GREEN])
+    assert warning == (
+        "warning: the name backend moves from blue to green. Programs that look it up only at "
+        "their start, such as nginx, keep the former address: restart them after the release"
     )
