@@ -336,7 +336,7 @@ class Pass:
         self._rows_explained += rows
         explained = self._rows_explained <= max(ROWS_EXPLAINED_MAX, rows)
         reason = str(refusal(self.room, request)) if explained else NO_ROOM
-        if plain and not self._spares(request):
+        if plain and not (self._spares(request) or request.current_nodes):
             self._refusals[request.demand] = reason
         return reason
 

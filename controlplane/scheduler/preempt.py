@@ -18,9 +18,9 @@ from controlplane.scheduler.room import Room
 from controlplane.scheduler.scores import best
 from controlplane.state.indexes import spec_key
 from controlplane.state.last_tasks import last_placed
-from controlplane.state.tables import State, Task
+from controlplane.state.tables import Node, State, Task
 from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey, TaskId
-from orb.lifecycle import Desired
+from orb.lifecycle import Availability, Desired, NodeStatus
 from orb.spec import Priority, RestartCondition
 
 NODES_WEIGHED_MAX: Final = 8
@@ -62,10 +62,22 @@ def costs_too_much(state: State, task: Task, victims: Sequence[Victim]) -> bool:
     move. That one would stay down: other tasks of the update take the room that becomes free."""
     old = (one for one in state.tasks_in(task.replica) if one.revision != task.revision)
     nodes = (state.nodes.get(one.node) for one in old if one.wanted and one.ready and one.node)
-    if not any(node and node.schedulable for node in nodes):
-        return False
-    ranks = (divmod(one.level, COSTS) for one in victims)
-    return any(priority > Priority.LOW and cost >= _CANNOT_MOVE for priority, cost in ranks)
+    is_second = any(node and _keeps_its_tasks(node) for node in nodes)
+    return is_second and any(_would_stay_down(state, one) for one in victims)
+
+
+def _keeps_its_tasks(node: Node) -> bool:
+    is_well = node.status is NodeStatus.READY and not node.facts.trouble
+    return is_well and node.availability is not Availability.DRAINING
+
+
+def _would_stay_down(state: State, victim: Victim) -> bool:
+    """Those with the priority `low` have agreed to that."""
+    (priority, cost), task = divmod(victim.level, COSTS), state.tasks[victim.task]
+    service = state.services.get(task.replica.owner)
+    is_global = service is not None and service.spec.is_global
+    is_tied = cost >= _CANNOT_MOVE or is_global or bool(state.spec_of(task).placement.constraints)
+    return is_tied and priority > Priority.LOW
 
 
 def room_being_made(state: State) -> dict[TaskId, NodeName]:

@@ -423,37 +423,46 @@ def test_a_task_that_was_to_stand_better_gets_room_once_its_replica_has_no_other
     assert decide_and_apply(state) == ([], [1])
 
 
-@pytest.mark.parametrize(
-    ("mounts", "priority", "is_ready", "stopped"),
-    [
-        ((a_volume(),), NORMAL, True, []),
-        ((a_volume(),), LOW, True, [1]),
-        ((a_volume(),), NORMAL, False, [1]),
-        ((), NORMAL, True, [1]),
-    ],
-    ids=["a database", "of low priority", "for a repair", "a stateless one"],
-)
-def test_the_second_task_of_an_update_displaces_only_what_can_move(
-    mounts, priority, is_ready, stopped
-):
-    needs = some_resources(cpus=1, memory_mib=1)
-    db = a_service_spec("db", replicas=1, needs=needs, mounts=mounts, priority=priority)
+def updating(db, *more, is_ready=True, availability=Availability.ACTIVE):
+    """A full node with *db*, and a task of `blog.high` whose successor needs room."""
     high = replace(a_kind("high", 1, HIGH), revision=2)
     high = replace(high, key=high.key._replace(app="blog"))
-    old, new = (
-        replace(one, replica=one.replica._replace(app="blog"))
-        for one in (
-            replace(a_task(2, "high/1", node="n1", priority=HIGH), ready=is_ready),
-            a_task(3, "high/1", priority=HIGH, revision=2),
-        )
-    )
-    state = a_state_with(
-        a_node("n1", cpus=2),
+    old = replace(a_task(2, "high/1", node="n2", priority=HIGH), ready=is_ready)
+    tasks = (old, a_task(3, "high/1", priority=HIGH, revision=2))
+    return a_state_with(
+        a_node("n1", cpus=1),
+        replace(a_node("n2", cpus=1), availability=availability),
         a_service("db", spec=db),
         high,
-        a_task(1, "db/1", node="n1", priority=priority),
-        old,
-        new,
+        a_task(1, "db/1", node="n1", priority=db.priority),
+        *(replace(one, replica=one.replica._replace(app="blog")) for one in tasks),
+        *more,
         specs={(high.key, 1): high.spec.task},
     )
-    assert decide_and_apply(state) == ([], stopped)
+
+
+STATELESS = a_service_spec("db", replicas=1, needs=some_resources(cpus=1, memory_mib=1))
+DB = a_service_spec("db", replicas=1, needs=STATELESS.task.reservations, mounts=(a_volume(),))
+
+
+@pytest.mark.parametrize(
+    ("db", "more", "stopped"),
+    [
+        (DB, {}, []),
+        (DB, {"availability": Availability.CORDONED}, []),
+        (replace(STATELESS, mode=Mode.GLOBAL), {}, []),
+        (replace(DB, priority=LOW), {}, [1]),
+        (DB, {"is_ready": False}, [1]),
+        (DB, {"availability": Availability.DRAINING}, [1]),
+        (STATELESS, {}, [1]),
+    ],
+)
+def test_the_second_task_of_an_update_displaces_only_what_can_move(db, more, stopped):
+    assert decide_and_apply(updating(db, **more)) == ([], stopped)
+
+
+def test_a_first_task_of_the_same_size_still_displaces():
+    new, task = a_kind("new", 1, HIGH), a_task(4, "new/1", priority=HIGH)
+    new = replace(new, key=new.key._replace(app="news"))
+    state = updating(DB, new, replace(task, replica=task.replica._replace(app="news")))
+    assert decide_and_apply(state) == ([], [1])
