@@ -41,8 +41,8 @@ def left_out(state: State, then: Release, spec: AppSpec) -> AppSpec:
     work = {name for name in known if would_repeat(state, then, known[name])}
     if not work:
         return spec
-    waiting = {name for name in known if _waits_to_repeat(state, then, known[name])}
     finished = {name for name in known if _stays_finished(state, then, known[name])}
+    waiting = {name for name in known.keys() - finished if _is_repeated(state, then, known[name])}
     needed = set(needed_by(known.keys() - work - waiting - finished, known))
     joined = (name for one in finished for name in joined_by(known[one].task.container))
     needed.update(needed_by(joined, known))
@@ -93,14 +93,13 @@ def _stays_finished(state: State, then: Release, old: ServiceSpec) -> bool:
     return service is not None and release_tasks.has_completed(state, service)
 
 
-def _waits_to_repeat(state: State, then: Release, old: ServiceSpec) -> bool:
-    """Whether it had completed, and waits for a dependency that has restarted it. It would run as
-    soon as that is gone."""
-    service = _unchanged(state, then, old)
-    if service is None or service.opened == service.revision:
+def _is_repeated(state: State, then: Release, old: ServiceSpec) -> bool:
+    """Whether it had completed, and a dependency has restarted it. Unless it has completed again,
+    it would run as soon as that is gone."""
+    if _unchanged(state, then, old) is None or not any(one.restart for one in old.depends_on):
         return False
-    restart = state.releases[then.app].get(service.revision)
-    return restart is not None and old.name in restart.changed_work
+    later = (one for one in state.releases[then.app].values() if one.number > then.number)
+    return any(old.name in one.changed_work for one in later)
 
 
 def _had_completed(state: State, then: Release, old: ServiceSpec) -> bool:

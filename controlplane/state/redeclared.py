@@ -27,6 +27,7 @@ def told(state: State, release: Release, earlier: AppSpec | None) -> Iterator[st
     yield from outside_data.told(state, release.app, spec, earlier)
     if earlier is None or state.rules < WARNS_RULES:
         return
+    yield from route_warnings.of_aliases(spec, earlier)
     yield from () if release.restores else route_warnings.told(spec, earlier)
     volumes, networks = {one.name: one for one in earlier.volumes}, _networks(earlier)
     back = f"is the one of release {release.restores} again: data in another one stays there"

@@ -9,8 +9,7 @@ from orb.spec import AppSpec, Condition, Port, Protocol, PublishMode, ServiceSpe
 
 
 def told(spec: AppSpec, earlier: AppSpec) -> Iterator[str]:
-    """The warnings for a release from *earlier* to *spec*."""
-    yield from _of_aliases(spec, earlier)
+    """The warnings about ports and paths for a release from *earlier* to *spec*."""
     before = diffs.by_name(earlier)
     owners = {(p.published, p.protocol): one.name for one in spec.services for p in _public(one)}
     for new in spec.services:
@@ -42,7 +41,7 @@ def _of_gap(spec: AppSpec, port: Port, name: str, heir: str) -> str:
     )
 
 
-def _of_aliases(spec: AppSpec, earlier: AppSpec) -> Iterator[str]:
+def of_aliases(spec: AppSpec, earlier: AppSpec) -> Iterator[str]:
     """Each service has its own address, so an alias that moves gets another one."""
     had, has = (
         {(name, one.name) for one in app.services for name in (plain(one.name), *aliases_in(one))}

@@ -12,7 +12,7 @@ from orb.spec import Condition, Dependency, RestartCondition
 from orb.work import Report
 from tests.api.looks import a_look
 from tests.factories import a_service_spec
-from tests.reconcilers.settling import Toy, failed
+from tests.reconcilers.settling import Toy, failed, runs_well
 from tests.reconcilers.test_removed_work import JOB, SEED, SHOP, WEB, images
 
 RETRIED = replace(SEED, restart=replace(SEED.restart, condition=RestartCondition.ON_FAILURE))
@@ -178,3 +178,18 @@ def test_the_log_of_the_failed_tool_stays_for_a_moment():
     shop.apply_app(restoring(SEED, "typo"), WEB)
     shop.run(8)
     assert (shop.release()[:2], set(images(shop))) == ((3, ReleaseStatus.ROLLING), {"seed", "web"})
+
+
+@pytest.mark.parametrize("fails", [False, True], ids=["runs", "has failed"])
+def test_a_tool_that_it_has_restarted_does_not_bring_it_back(fails):
+    need = Dependency(service="seed", condition=Condition.COMPLETED, restart=True)
+    index = replace(restoring(SEED, "index"), name="index", depends_on=(need,))
+    shop = Shop([index, restoring(SEED, "may"), WEB])
+    behave, again = shop.behaviour, failed if fails else runs_well
+    shop.behaviour = lambda task: (again if task.replica.service == "index" else behave)(task)
+    shop.apply_app(index, restoring(SEED, "june"), WEB)
+    shop.run(2)
+    if shop.release()[0] == 2:
+        shop.do(RollBack(app=SHOP, number=2, cause="web/1 died"))
+    shop.run(120)
+    assert (shop.restored, set(images(shop))) == (["may", "index", "june"], {"web"})
