@@ -5,11 +5,12 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final, TypeVar, cast
 
 from cli.apply_arguments import without_missing_dependencies
-from cli.attached_files import with_known_names
+from cli.attached_files import refuse_taken_names, with_known_names
 from cli.finished_tools import repeated_tools, run_again
 from cli.kept_services import (
     finished_services,
     notes_on_others,
+    refuse_to_cut_short,
     running_services,
     with_kept,
     with_linked_names,
@@ -141,6 +142,9 @@ def _with_others(seen: Seen, spec: AppSpec, loaded: "Loaded", *, keep: bool) -> 
         return with_linked_names(whole, now, links)
 
     whole = with_services_of(now)
+    staying = (one for one in seen.services if keep or one.name in loaded.unselected)
+    refuse_to_cut_short(now, whole, {one.name for one in staying if one.running})
+    refuse_taken_names(now, spec, whole, declared)
     if views := [one for one in seen.services if one.name in (loaded.whole or loaded).unselected]:
         again = repeated_tools(now, _as_held(whole, now, loaded), views)
         others = tuple(one for one in now.services if one.name not in again)

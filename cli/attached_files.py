@@ -12,6 +12,7 @@ from itertools import count
 from typing import TYPE_CHECKING, Final
 
 from orb.contents import ConfigSpec, FileKind, Grant, SecretSpec
+from orb.errors import InvalidInput
 from orb.spec import AppSpec, ServiceSpec
 
 if TYPE_CHECKING:
@@ -25,7 +26,8 @@ Place = tuple[str, FileKind, str]
 
 def with_known_names(spec: AppSpec, now: AppSpec, attached: "Collection[Key]") -> AppSpec:
     """*spec* with other names for its *attached* files: an unchanged file keeps the name that the
-    app has for it *now*, and a changed one gets none that a service outside of *spec* uses."""
+    app has for it *now*, and a changed one gets none that a service outside of *spec* uses. No
+    file takes the name of another: a rollback that spares its service would give it that one."""
     files = {at: one for at, one in _files(spec.services) if (one.kind, one.name) in attached}
     if not files:
         return spec
@@ -37,14 +39,34 @@ def with_known_names(spec: AppSpec, now: AppSpec, attached: "Collection[Key]") -
     former = dict(_files(now.services))
     same = [at for at, one in files.items() if at in former and former[at].digest == one.digest]
     chosen: dict[Place, str] = {}
-    for at in dict.fromkeys((*same, *files)):
-        one = files[at]
+    used = {(one.kind, one.name): one.digest for one in former.values()}
+    for at in dict.fromkeys((*same, *(at for at in files if at in former), *files)):
+        one, own = files[at], former[at].name if at in former else None
         chosen[at] = next(
             name
-            for name in _names(former.get(at, one).name)
+            for name in _names(own or one.name)
+            if name == own or used.get((one.kind, name), one.digest) == one.digest
             if taken.setdefault((one.kind, name), one.digest) == one.digest
         )
     return _renamed(spec, attached, chosen)
+
+
+def refuse_taken_names(now: AppSpec, own: AppSpec, spec: AppSpec, declared: AppSpec) -> None:
+    """Raise InvalidInput if a service that *spec* adds to the applied ones (*own*) would get
+    another file only because one of these begins to use its name. That is meant if the *declared*
+    manifest gives both that name."""
+    applied, former = {one.name for one in own.services}, dict(_files(now.services))
+    shared = {(one.kind, one.name) for at, one in former.items() if at[0] in applied}
+    new = {(one.kind, one.name) for _, one in _files(own.services)} - shared
+    meant = {at: one.name for at, one in _files(declared.services)}
+    for at, one in _files(each for each in spec.services if each.name not in applied):
+        is_other = at in former and one.digest not in {"", former[at].digest}
+        if is_other and (one.kind, one.name) in new and meant.get(at) != one.name:
+            raise InvalidInput(
+                f"{at[0]} would get another file at {one.target}: the {one.kind.name.lower()} "
+                f"{one.name} has the name of its own",
+                remedy=f"give {one.name} another name in the manifest, or apply {at[0]} too",
+            )
 
 
 def _files(services: Iterable[ServiceSpec]) -> Iterator[tuple[Place, Grant]]:

@@ -5,6 +5,8 @@ from dataclasses import replace
 
 from orb.cluster import ServiceView
 from orb.combined_specs import aligned, beside, by_name, missing
+from orb.errors import InvalidInput
+from orb.one_time_work import looks_like_work
 from orb.spec import AppSpec, RestartCondition, ServiceSpec
 
 
@@ -89,16 +91,20 @@ def notes_on_others(
 
 
 def running_services(spec: AppSpec, views: Iterable[ServiceView]) -> Collection[str]:
-    """The running services without one-off tools: those with `restart: "no"` must have ports."""
+    """The running services without one-off tools: those with `restart: "no"` must look like
+    servers."""
     ended = finished_services(spec, views)
-    others = (one for one in spec.services if not _is_one_time_task(one))
+    others = (one for one in spec.services if not looks_like_work(spec.services, one))
     return {one.name for one in others if one.name not in ended}
 
 
-def _is_one_time_task(service: ServiceSpec) -> bool:
-    """Whether it is a job, or has `restart: "no"` and no ports."""
-    serves = bool(service.task.ports or service.ingress)
-    return service.is_job or (service.restart.condition is RestartCondition.NONE and not serves)
+def refuse_to_cut_short(now: AppSpec, spec: AppSpec, running: Collection[str]) -> None:
+    """Raise InvalidInput if *spec* has left out one of the *running* services that were to stay."""
+    if names := [one.name for one in missing(now.services, spec.services) if one.name in running]:
+        raise InvalidInput(
+            f"{names[0]} still runs, and a changed volume, network, config or secret would stop it",
+            remedy=f"wait until it has ended, or name {names[0]} too, which starts it again",
+        )
 
 
 def finished_services(spec: AppSpec, views: Iterable[ServiceView]) -> Collection[str]:

@@ -1,0 +1,68 @@
+"""A service that is to stay as it runs keeps its own files, and keeps running."""
+
+from dataclasses import replace
+
+import pytest
+import yaml
+
+from cli.apply_arguments import selected
+from cli.apply_release import Seen, with_other_services
+from cli.attached_files import with_known_names
+from orb.contents import FileKind
+from orb.errors import InvalidInput
+from tests.cli.fake_control import a_service_view
+from tests.cli.test_keeping import loaded
+
+CHECKED = {"healthcheck": {"test": "pg_isready"}}
+JOB = {"deploy": {"mode": "replicated-job"}}
+
+
+def app(folder, content, name="ca", **services):
+    services = {key: {"image": "app", **one} for key, one in services.items()}
+    configs = {name: {"content": content}}
+    return loaded(
+        folder, yaml.safe_dump({"name": "shop", "services": services, "configs": configs})
+    )
+
+
+def only_web(before, after):
+    views = [a_service_view(one.name, running=1) for one in before.services]
+    chosen = selected(after, ("web",), with_needs=False)
+    return with_other_services(
+        Seen(1, before, tuple(views)), chosen.app, chosen, keep=False, only=True
+    )
+
+
+def sharing(folder, content, more):
+    return app(folder, content, web={"configs": ["ca"]}, db={"configs": ["ca"], **more})
+
+
+def test_a_database_that_is_never_restarted_is_no_tool(tmp_path):
+    before, after = (sharing(tmp_path, one, {"restart": "no", **CHECKED}) for one in "ab")
+    assert [one.name for one in only_web(before.app, after).services] == ["db", "web"]
+
+
+@pytest.mark.parametrize("work", [{"restart": "no"}, JOB])
+def test_work_that_runs_is_not_cut_short(tmp_path, work):
+    before, after = (sharing(tmp_path, one, work) for one in "ab")
+    with pytest.raises(InvalidInput, match="db still runs"):
+        only_web(before.app, after)
+
+
+def at(name, target="/etc/own"):
+    return {"configs": [{"source": name, "target": target}]}
+
+
+def test_a_new_config_does_not_replace_a_file_of_its_name(tmp_path):
+    before = app(tmp_path, "a", db=at("ca")).app
+    with pytest.raises(InvalidInput, match="db would get another file at /etc/own"):
+        only_web(before, app(tmp_path, "b", web=at("ca"), db={}))
+    assert only_web(before, app(tmp_path, "b", web=at("ca"), db=at("ca"))).configs != before.configs
+
+
+def test_a_sent_file_does_not_take_the_former_name_of_another(tmp_path):
+    before = app(tmp_path, "a", web=at("ca"), db={}).app
+    db, web = app(tmp_path, "b", db=at("ca")).app, app(tmp_path, "c", "ca-2", web=at("ca-2")).app
+    both = replace(db, services=db.services + web.services, configs=db.configs + web.configs)
+    named = with_known_names(both, before, {(FileKind.CONFIG, "ca"), (FileKind.CONFIG, "ca-2")})
+    assert [one.task.container.files[0].name for one in named.services] == ["ca-2", "ca"]
