@@ -59,7 +59,7 @@ class Pass:
     _returning: ReturningApps = field(default_factory=ReturningApps)
     _full: dict[Demand, None] = field(default_factory=dict)
     """Demands without a suitable node: free room only shrinks during a pass."""
-    _refusals: dict[Demand, str] = field(default_factory=dict)
+    _refusals: dict[tuple[Demand, bool], str] = field(default_factory=dict)
     """Demands without room, reservation or victims, with the reason."""
     _rows_explained: int = 0
     _down: set[PlacementRequest] = field(default_factory=set)
@@ -114,7 +114,7 @@ class Pass:
         if request.tried_after != self.reservations.lifts or self._lift(request):
             request.tried_after = self.reservations.lifts
             return len(self._place(request))
-        is_refused = _is_plain(request) and request.demand in self._refusals
+        is_refused = _is_plain(request) and request.refusal_key in self._refusals
         first = request.tasks[request.settled]
         waits = None if is_refused else self._wait(request, self.state.tasks[first])
         if waits is None:
@@ -329,15 +329,15 @@ class Pass:
 
     def _refuse(self, request: PlacementRequest) -> str:
         plain = _is_plain(request)
-        known = self._refusals.get(request.demand) if plain else None
+        known = self._refusals.get(request.refusal_key) if plain else None
         if known is not None:
             return known
         rows = len(self.room.candidates.names) if request.home is None else 1
         self._rows_explained += rows
         explained = self._rows_explained <= max(ROWS_EXPLAINED_MAX, rows)
         reason = str(refusal(self.room, request)) if explained else NO_ROOM
-        if plain and not (self._spares(request) or request.current_nodes):
-            self._refusals[request.demand] = reason
+        if plain and not self._spares(request):
+            self._refusals[request.refusal_key] = reason
         return reason
 
 

@@ -128,6 +128,12 @@ class PlacementRequest:
         return self.returns and not self.current_nodes
 
     @property
+    def refusal_key(self) -> tuple[Demand, bool]:
+        """Equal for plain requests that find no room for the same reason. The second task of a
+        replica displaces less than a first one."""
+        return self.demand, bool(self.current_nodes)
+
+    @property
     def rank(self) -> int:
         """Its right to reserved room: by priority, and then replicas that are down come first,
         the preempted ones after the others."""

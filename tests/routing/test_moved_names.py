@@ -5,7 +5,8 @@ from dataclasses import replace
 import pytest
 
 from controlplane.dispatcher.routes import Routes
-from controlplane.state.commands import ApplyApp
+from controlplane.state.commands import ApplyApp, UndoRelease
+from orb.ids import AppKey
 from orb.lifecycle import TaskState
 from orb.spec import Condition, Dependency, Port, Protocol
 from orb.traffic import Ingress
@@ -118,6 +119,15 @@ def test_a_proxy_in_front_gets_a_remedy_without_a_cycle():
     edge = replace(with_port(service("b"), Protocol.UDP), depends_on=(Dependency(service="a"),))
     (warning,) = warnings([with_port(service("a"), Protocol.UDP)], [service("a"), edge])
     assert warning.endswith("in `expose`, and let it listen there until the next release")
+
+
+def test_an_undo_says_that_the_name_moves_back():
+    toy = Toy()
+    for version in (BLUE, GREEN):
+        toy.apply_app(version)
+        toy.run(60)
+    details = toy.do(UndoRelease(app=AppKey("default", "shop"))).details
+    assert details[-1].startswith("warning: the name backend moves from green to blue.")
 
 
 def test_callers_of_a_name_that_moves_are_to_be_restarted():

@@ -423,7 +423,7 @@ def test_a_task_that_was_to_stand_better_gets_room_once_its_replica_has_no_other
     assert decide_and_apply(state) == ([], [1])
 
 
-def updating(db, *more, is_ready=True, availability=Availability.ACTIVE):
+def updating(db, *more, is_ready=True, **of_node):
     """A full node with *db*, and a task of `blog.high` whose successor needs room."""
     high = replace(a_kind("high", 1, HIGH), revision=2)
     high = replace(high, key=high.key._replace(app="blog"))
@@ -431,7 +431,7 @@ def updating(db, *more, is_ready=True, availability=Availability.ACTIVE):
     tasks = (old, a_task(3, "high/1", priority=HIGH, revision=2))
     return a_state_with(
         a_node("n1", cpus=1),
-        replace(a_node("n2", cpus=1), availability=availability),
+        replace(a_node("n2", cpus=1), **of_node),
         a_service("db", spec=db),
         high,
         a_task(1, "db/1", node="n1", priority=db.priority),
@@ -441,6 +441,7 @@ def updating(db, *more, is_ready=True, availability=Availability.ACTIVE):
     )
 
 
+PINNED = Placement(constraints=("node.name == n1",))
 STATELESS = a_service_spec("db", replicas=1, needs=some_resources(cpus=1, memory_mib=1))
 DB = a_service_spec("db", replicas=1, needs=STATELESS.task.reservations, mounts=(a_volume(),))
 
@@ -451,6 +452,8 @@ DB = a_service_spec("db", replicas=1, needs=STATELESS.task.reservations, mounts=
         (DB, {}, []),
         (DB, {"availability": Availability.CORDONED}, []),
         (replace(STATELESS, mode=Mode.GLOBAL), {}, []),
+        (replace(STATELESS, task=replace(STATELESS.task, placement=PINNED)), {}, []),
+        (DB, {"status": NodeStatus.SUSPECT}, [1]),
         (replace(DB, priority=LOW), {}, [1]),
         (DB, {"is_ready": False}, [1]),
         (DB, {"availability": Availability.DRAINING}, [1]),
