@@ -53,18 +53,20 @@ def with_known_names(spec: AppSpec, now: AppSpec, attached: "Collection[Key]") -
 
 def refuse_taken_names(now: AppSpec, own: AppSpec, spec: AppSpec, declared: AppSpec) -> None:
     """Raise InvalidInput if a service that *spec* adds to the applied ones (*own*) would get
-    another file only because one of these begins to use its name. That is meant if the *declared*
-    manifest gives both that name."""
+    another file only because of its name. That is meant if the *declared* manifest gives it that
+    name. For services that it lacks, and for stored secrets, an earlier sharing shows it."""
     applied, former = {one.name for one in own.services}, dict(_files(now.services))
     shared = {(one.kind, one.name) for at, one in former.items() if at[0] in applied}
-    new = {(one.kind, one.name) for _, one in _files(own.services)} - shared
+    used = {(one.kind, one.name) for _, one in _files(own.services)}
     meant = {at: one.name for at, one in _files(declared.services)}
     for at, one in _files(each for each in spec.services if each.name not in applied):
-        is_other = at in former and one.digest not in {"", former[at].digest}
-        if is_other and (one.kind, one.name) in new and meant.get(at) != one.name:
+        if at not in former or one.digest == former[at].digest or meant.get(at) == one.name:
+            continue
+        is_new = (one.kind, one.name) in used - shared
+        if is_new or (at in meant and one.digest):
             raise InvalidInput(
-                f"{at[0]} would get another file at {one.target}: the {one.kind.name.lower()} "
-                f"{one.name} has the name of its own",
+                f"{at[0]} already has a different {one.kind.name.lower()} named {one.name}, and "
+                f"would get the new one at {one.target}",
                 remedy=f"give {one.name} another name in the manifest, or apply {at[0]} too",
             )
 

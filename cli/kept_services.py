@@ -64,12 +64,16 @@ def _with_names(service: ServiceSpec, before: ServiceSpec, names: Sequence[str])
 
 def _would_run_again(service: ServiceSpec, spec: AppSpec, kept: Sequence[ServiceSpec]) -> bool:
     """Whether the service, which is not serving, has run once and a change in *spec* would run it
-    again. Dependencies of other kept services are excluded. Only the servers know the content of
-    external secrets."""
+    again. Dependencies of other kept services are excluded."""
     may_end = service.restart.condition is not RestartCondition.ANY or service.may_finish
     runs_once = service.is_job or may_end
     if not runs_once or any(service.name in {w.service for w in o.depends_on} for o in kept):
         return False
+    return _would_change(service, spec, kept)
+
+
+def _would_change(service: ServiceSpec, spec: AppSpec, kept: Sequence[ServiceSpec]) -> bool:
+    """Only the servers know the content of external secrets."""
     known = replace(spec, secrets=tuple(one for one in spec.secrets if one.digest))
     names = {one.name for one in (*spec.services, *kept)}
     return aligned(service, known, names).task != service.task
@@ -91,20 +95,32 @@ def notes_on_others(
 
 
 def running_services(spec: AppSpec, views: Iterable[ServiceView]) -> Collection[str]:
-    """The running services without one-off tools: those with `restart: "no"` must look like
-    servers."""
-    ended = finished_services(spec, views)
-    others = (one for one in spec.services if not looks_like_work(spec.services, one))
-    return {one.name for one in others if one.name not in ended}
+    """The servers and workers that have not ended for good; they may be starting."""
+    counts = {view.name: view for view in views}
+    ended = {
+        name for name in finished_services(spec, counts.values()) if _is_over(counts.get(name))
+    }
+    return {one.name for one in spec.services if not _is_work(spec, one) and one.name not in ended}
 
 
-def refuse_to_cut_short(now: AppSpec, spec: AppSpec, running: Collection[str]) -> None:
-    """Raise InvalidInput if *spec* has left out one of the *running* services that were to stay."""
-    if names := [one.name for one in missing(now.services, spec.services) if one.name in running]:
-        raise InvalidInput(
-            f"{names[0]} still runs, and a changed volume, network, config or secret would stop it",
-            remedy=f"wait until it has ended, or name {names[0]} too, which starts it again",
-        )
+def _is_over(count: ServiceView | None) -> bool:
+    return count is not None and bool(count.completed or count.failed or not count.desired)
+
+
+def _is_work(spec: AppSpec, service: ServiceSpec) -> bool:
+    return service.is_job or looks_like_work(spec.services, service)
+
+
+def refuse_to_cut_short(now: AppSpec, own: AppSpec, running: Collection[str]) -> None:
+    """Raise InvalidInput if the applied services (*own*) would stop *running* work that stays."""
+    staying = [one for one in missing(now.services, own.services) if one.name in running]
+    for one in staying:
+        if _is_work(now, one) and _would_change(one, own, now.services):
+            raise InvalidInput(
+                f"{one.name} still runs, and a changed volume, network, config or secret would "
+                "stop it",
+                remedy=f"wait until it has ended, or name {one.name} too, which starts it again",
+            )
 
 
 def finished_services(spec: AppSpec, views: Iterable[ServiceView]) -> Collection[str]:

@@ -25,8 +25,8 @@ def app(folder, content, name="ca", **services):
     )
 
 
-def only_web(before, after):
-    views = [a_service_view(one.name, running=1) for one in before.services]
+def only_web(before, after, running=1):
+    views = [a_service_view(one.name, running=running) for one in before.services]
     chosen = selected(after, ("web",), with_needs=False)
     return with_other_services(
         Seen(1, before, tuple(views)), chosen.app, chosen, keep=False, only=True
@@ -37,14 +37,22 @@ def sharing(folder, content, more):
     return app(folder, content, web={"configs": ["ca"]}, db={"configs": ["ca"], **more})
 
 
-def test_a_database_that_is_never_restarted_is_no_tool(tmp_path):
+@pytest.mark.parametrize("running", [0, 1])
+def test_a_database_that_is_never_restarted_is_no_tool(tmp_path, running):
     before, after = (sharing(tmp_path, one, {"restart": "no", **CHECKED}) for one in "ab")
-    assert [one.name for one in only_web(before.app, after).services] == ["db", "web"]
+    assert [one.name for one in only_web(before.app, after, running).services] == ["db", "web"]
 
 
 @pytest.mark.parametrize("work", [{"restart": "no"}, JOB])
 def test_work_that_runs_is_not_cut_short(tmp_path, work):
     before, after = (sharing(tmp_path, one, work) for one in "ab")
+    with pytest.raises(InvalidInput, match="db still runs"):
+        only_web(before.app, after)
+
+
+def test_nor_is_a_migration_that_another_service_waits_for(tmp_path):
+    both = {"web": {"configs": ["ca"]}, "db": {"configs": ["ca"], **JOB}}
+    before, after = (app(tmp_path, one, api={"depends_on": ["db"]}, **both) for one in "ab")
     with pytest.raises(InvalidInput, match="db still runs"):
         only_web(before.app, after)
 
@@ -55,7 +63,7 @@ def at(name, target="/etc/own"):
 
 def test_a_new_config_does_not_replace_a_file_of_its_name(tmp_path):
     before = app(tmp_path, "a", db=at("ca")).app
-    with pytest.raises(InvalidInput, match="db would get another file at /etc/own"):
+    with pytest.raises(InvalidInput, match="db already has a different config named ca"):
         only_web(before, app(tmp_path, "b", web=at("ca"), db={}))
     assert only_web(before, app(tmp_path, "b", web=at("ca"), db=at("ca"))).configs != before.configs
 
@@ -66,3 +74,10 @@ def test_a_sent_file_does_not_take_the_former_name_of_another(tmp_path):
     both = replace(db, services=db.services + web.services, configs=db.configs + web.configs)
     named = with_known_names(both, before, {(FileKind.CONFIG, "ca"), (FileKind.CONFIG, "ca-2")})
     assert [one.task.container.files[0].name for one in named.services] == ["ca-2", "ca"]
+
+
+def test_nor_that_of_a_file_which_is_gone(tmp_path):
+    before = app(tmp_path, "a", web=at("ca"), db={}).app
+    after = app(tmp_path, "b", web={}, db=at("ca")).app
+    named = with_known_names(after, before, {(FileKind.CONFIG, "ca")})
+    assert [one.name for one in named.configs] == ["ca-2"]
