@@ -96,7 +96,9 @@ def test_a_migration_that_was_reported_as_failed_does_not_run_when_its_node_retu
     toy.run(300, step_ms=2000)
     toy.silent.clear()
     toy.run(120, step_ms=2000)
-    assert (len(runs), toy.release()[1]) == (1, ReleaseStatus.PAUSED)
+    # The app has nothing else, so a rollback would only repeat the first run.
+    status = ReleaseStatus.PAUSED if action is FailureAction.PAUSE else ReleaseStatus.FAILED
+    assert (len(runs), toy.release()[1]) == (1, status)
 
 
 def test_it_asks_the_other_nodes_as_rarely_as_one_without_a_limit() -> None:
