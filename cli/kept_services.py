@@ -84,8 +84,13 @@ def notes_on_others(
 ) -> Iterator[str]:
     """What *spec* does to the *unselected* services, and with *keep* to all that it lacks."""
     before, after = by_name(now.services), by_name(spec.services)
-    if names := [name for name in after if name in unselected]:
+    staying = [name for name in after if name in unselected]
+    changed = [one for one in staying if one in before and _would_change(before[one], spec, ())]
+    if names := [name for name in staying if name not in changed]:
         yield f"no enabled profile selects {', '.join(names)}: not changed in the cluster"
+    for name in changed:
+        why = "it shares a volume, network, config or secret that changes"
+        yield f"no enabled profile selects {name}, but it is replaced: {why}"
     for name in (one for one in before if keep or one in unselected):
         needs = (need.service for need in before[name].depends_on)
         if name not in after:

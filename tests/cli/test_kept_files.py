@@ -7,7 +7,8 @@ import yaml
 
 from cli.apply_arguments import selected
 from cli.apply_release import Seen, with_other_services
-from cli.attached_files import with_known_names
+from cli.attached_files import refuse_taken_names, with_known_names
+from cli.kept_services import notes_on_others, with_kept
 from orb.contents import FileKind
 from orb.errors import InvalidInput
 from tests.cli.fake_control import a_service_view
@@ -81,3 +82,32 @@ def test_nor_that_of_a_file_which_is_gone(tmp_path):
     after = app(tmp_path, "b", web={}, db=at("ca")).app
     named = with_known_names(after, before, {(FileKind.CONFIG, "ca")})
     assert [one.name for one in named.configs] == ["ca-2"]
+
+
+@pytest.mark.parametrize(
+    ("content", "told"),
+    [
+        ("a", ": not changed in the cluster"),
+        ("b", ", but it is replaced: it shares a volume, network, config or secret that changes"),
+    ],
+)
+def test_the_note_on_an_unselected_service_says_whether_it_is_replaced(tmp_path, content, told):
+    before, after = (sharing(tmp_path, one, {"restart": "always"}).app for one in ("a", content))
+    notes = notes_on_others(before, after, {"db"}, keep=False)
+    assert list(notes) == [f"no enabled profile selects db{told}"]
+
+
+def test_running_work_that_the_manifest_removes_is_no_obstacle(tmp_path):
+    before = sharing(tmp_path, "a", JOB).app
+    after = app(tmp_path, "b", web={"configs": ["ca"]}, tool={"profiles": ["tools"]})
+    seen = Seen(1, before, (a_service_view("db", running=1),))
+    whole = with_other_services(seen, after.app, after, keep=False)
+    assert [one.name for one in whole.services] == ["web"]
+
+
+def test_a_name_that_both_had_is_refused_if_the_manifest_gives_the_other_its_own(tmp_path):
+    before = app(tmp_path, "a", web=at("ca"), db=at("ca")).app
+    after = app(tmp_path, "b", web=at("ca")).app
+    declared = app(tmp_path, "a", "ca-2", db=at("ca-2")).app
+    with pytest.raises(InvalidInput, match="db already has a different config named ca"):
+        refuse_taken_names(before, after, with_kept(after, before), declared)
