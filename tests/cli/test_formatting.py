@@ -269,3 +269,8 @@ def test_a_date_without_hyphens_is_no_number_of_seconds() -> None:
 )
 def test_a_password_is_hidden_in_unusual_addresses(text: str, shown: str) -> None:
     assert discreet(text) == shown
+
+
+@pytest.mark.parametrize("text", ["36500d", "1960-01-01T00:00:00Z"])
+def test_a_time_before_1970_is_the_earliest_that_a_request_can_have(text: str) -> None:
+    assert parse_moment(text, NOW) == 1

@@ -64,3 +64,10 @@ def test_a_drain_waits_and_status_tells():
     assert [(view.tasks, view.stops_lost_tasks) for view in nodes(look, Filter())] == [(1, True)]
     told = "node n1 is back, and still stops the containers of lost tasks"
     assert told in status(look, Filter()).problems
+
+
+@pytest.mark.parametrize(("trouble", "stays"), [("no engine", True), ("", False)])
+def test_the_count_of_an_agent_without_its_engine_proves_nothing(trouble, stays):
+    state = a_state_with(a_node("n1"), a_service(), a_task(1, node="n1"))
+    session = returned(state, [a_report(9)], trouble)
+    assert after_heartbeats(state, session, 1) == [True, stays]

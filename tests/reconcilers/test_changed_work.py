@@ -109,6 +109,7 @@ def test_a_step_that_a_service_depends_on_runs_again(required):
 def test_so_does_the_same_work_of_a_former_image(build):
     shop = Shop([restoring(SEED, "may"), WEB], [restoring(SEED, "may", **build), WEB])
     shop.do(UndoRelease(app=SHOP))
+    shop.run(120)
     assert images(shop) == {"seed": "app:v1", "web": "app:v1"}
 
 
@@ -149,6 +150,7 @@ def test_a_worker_that_has_ended_once_and_was_restarted_returns():
     shop.apply_app(restoring(RETRIED, "typo"), WEB)
     shop.run(120)
     shop.do(UndoRelease(app=SHOP, to=1))
+    shop.run(120)
     assert set(images(shop)) == {"seed", "web"}
 
 
@@ -193,3 +195,27 @@ def test_a_tool_that_it_has_restarted_does_not_bring_it_back(fails):
         shop.do(RollBack(app=SHOP, number=2, cause="web/1 died"))
     shop.run(120)
     assert (shop.restored, set(images(shop))) == (["may", "index", "june"], {"web"})
+
+
+def test_a_worker_that_depends_on_it_is_no_tool_because_it_has_ended_once():
+    worker = replace(restoring(RETRIED, "huge"), depends_on=(Dependency(service="tool"),))
+    may, june = (replace(restoring(SEED, dump), name="tool") for dump in ("may", "june"))
+    shop = Shop([worker, may, WEB])
+    end_with_0(shop)
+    shop.do(RestartServices(app=SHOP, services=("seed",)))
+    shop.run(120)
+    shop.apply_app(worker, june, WEB)
+    shop.run(120)
+    shop.do(UndoRelease(app=SHOP, to=1))
+    shop.run(120)
+    assert set(images(shop)) == {"seed", "tool", "web"}
+
+
+def test_a_tool_whose_volumes_a_finished_one_has_returns():
+    need = Dependency(service="seed", condition=Condition.COMPLETED)
+    index = restoring(SEED, "index", volumes_from=("seed",))
+    index = replace(index, name="index", depends_on=(need,))
+    shop = Shop(*([index, restoring(SEED, dump), WEB] for dump in ("may", "june")))
+    shop.do(UndoRelease(app=SHOP))
+    shop.run(120)
+    assert set(images(shop)) == {"index", "seed", "web"}

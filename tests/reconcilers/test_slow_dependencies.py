@@ -4,10 +4,14 @@ from dataclasses import replace
 
 import pytest
 
+from controlplane.reconcilers.slow_dependencies import started_at
+from controlplane.reconcilers.survey import look
+from controlplane.state.commands import ReportTasks
+from controlplane.state.view import View
 from orb.lifecycle import ReleaseStatus, TaskState
 from orb.spec import Dependency, UpdateOrder
 from orb.work import Report
-from tests.factories import a_service_spec
+from tests.factories import a_service_key, a_service_spec
 from tests.reconcilers.settling import Toy, failed
 from tests.reconcilers.test_removed_work import SHOP
 
@@ -62,3 +66,21 @@ def test_otherwise_the_release_fails(starts_s, more, least_s, most_s):
     status, seconds = release(starts_s, **more)
     assert status is ReleaseStatus.FAILED
     assert least_s <= seconds <= most_s
+
+
+def test_a_database_that_has_failed_itself_is_no_excuse():
+    toy = Toy()
+    web = replace(a_service_spec(replicas=1), depends_on=(Dependency(service="db"),))
+    toy.behaviour = lambda task: Report(task=task.id, state=TaskState.RUNNING, ready=False)
+    toy.apply_app(a_service_spec("db", replicas=1), web)
+    toy.run(2)
+
+    def is_excused():
+        survey = look(View(state=toy.state), toy.now)
+        return started_at(survey, toy.state.services[a_service_key("web")]) == toy.now
+
+    seen = [is_excused()]
+    first = next(task for task in toy.state.tasks.values() if task.replica.service == "db")
+    toy.do(ReportTasks(node=first.node, reports=(failed(first),)))
+    toy.run(20)
+    assert [*seen, is_excused()] == [True, False]

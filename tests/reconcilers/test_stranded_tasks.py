@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from orb.lifecycle import ReleaseStatus, TaskState
+from orb.spec import Mode
 from orb.work import Report
 from tests.factories import a_service_spec, a_volume, joining
 from tests.reconcilers.test_joiners import Real
@@ -16,13 +17,13 @@ STEP = replace(WEB, may_finish=True)
 DB = a_service_spec(replicas=1, mounts=(a_volume(),))
 
 
-def stranded(*specs, state=TaskState.PREPARING, nodes=2):
+def stranded(*specs, state=TaskState.PREPARING, nodes=2, seconds=60):
     toy = Real(nodes=nodes)
     toy.behaviour = lambda task: Report(task=task.id, state=state) if task.node == "n1" else None
     toy.apply_app(*specs)
     toy.run(1)
     tell_of_engine(toy, "the engine does not answer")
-    toy.run(60)
+    toy.run(seconds)
     return toy
 
 
@@ -47,3 +48,11 @@ def test_it_waits_if_there_is_no_other_node():
 def test_its_sidecar_follows():
     toy = stranded(WEB, joining(replicas=1))
     assert toy.living() == ["side/1@n2 r1 RUNNING", "web/1@n2 r1 RUNNING"]
+
+
+def test_an_engine_has_a_moment_to_restart():
+    assert stranded(WEB, seconds=5).living() == ["web/1@n1 r1 PREPARING"]
+
+
+def test_the_task_of_a_global_service_stays():
+    assert "web/1@n1 r1 PREPARING" in stranded(replace(WEB, mode=Mode.GLOBAL)).living()

@@ -31,7 +31,7 @@ def names_during(before, after):
     for is_ready in (False, True):
         toy.behaviour = lambda task, ready=is_ready: (
             Report(task=task.id, state=TaskState.RUNNING, ready=ready)
-            if task.replica.service == "green"
+            if task.replica.service == "green" and task.revision == 2
             else runs_well(task)
         )
         for _ in range(4):
@@ -49,6 +49,7 @@ BLUE, GREEN = service("blue", "backend"), service("green", "Backend")
     [
         ([BLUE], [service("blue"), GREEN], [["blue"], ["green"]]),
         ([BLUE], [GREEN], [["blue"], ["green"]]),
+        ([BLUE, service("green")], [service("blue"), GREEN], [["blue"], ["green"]]),
         ([service("backend")], [GREEN], [[], ["green"]]),
         ([BLUE], [service("blue"), GREEN, service("nginx")], [["green"], ["green"]]),
         ([service("blue")], [service("blue"), GREEN], [["green"], ["green"]]),
@@ -61,6 +62,7 @@ BLUE, GREEN = service("blue", "backend"), service("green", "Backend")
     ids=[
         "both stay",
         "a rename",
+        "an old version of the new one",
         "the name of a service",
         "a new caller",
         "a new name",
