@@ -114,7 +114,7 @@ class Pass:
         if request.tried_after != self.reservations.lifts or self._lift(request):
             request.tried_after = self.reservations.lifts
             return len(self._place(request))
-        is_refused = _is_plain(request) and request.refusal_key in self._refusals
+        is_refused = _is_plain(request) and (request.demand, False) in self._refusals
         first = request.tasks[request.settled]
         waits = None if is_refused else self._wait(request, self.state.tasks[first])
         if waits is None:

@@ -130,7 +130,7 @@ class PlacementRequest:
     @property
     def refusal_key(self) -> tuple[Demand, bool]:
         """Equal for plain requests that find no room for the same reason. The second task of a
-        replica displaces less than a first one."""
+        replica may displace less than a first one, so its refusal says nothing about others."""
         return self.demand, bool(self.current_nodes)
 
     @property

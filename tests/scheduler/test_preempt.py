@@ -423,7 +423,7 @@ def test_a_task_that_was_to_stand_better_gets_room_once_its_replica_has_no_other
     assert decide_and_apply(state) == ([], [1])
 
 
-def updating(db, *more, is_ready=True, **of_node):
+def updating(db, *more, is_ready=True, specs=(), **of_node):
     """A full node with *db*, and a task of `blog.high` whose successor needs room."""
     high = replace(a_kind("high", 1, HIGH), revision=2)
     high = replace(high, key=high.key._replace(app="blog"))
@@ -437,7 +437,7 @@ def updating(db, *more, is_ready=True, **of_node):
         a_task(1, "db/1", node="n1", priority=db.priority),
         *(replace(one, replica=one.replica._replace(app="blog")) for one in tasks),
         *more,
-        specs={(high.key, 1): high.spec.task},
+        specs={(high.key, 1): high.spec.task, **dict(specs)},
     )
 
 
@@ -468,4 +468,14 @@ def test_a_first_task_of_the_same_size_still_displaces():
     new, task = a_kind("new", 1, HIGH), a_task(4, "new/1", priority=HIGH)
     new = replace(new, key=new.key._replace(app="news"))
     state = updating(DB, new, replace(task, replica=task.replica._replace(app="news")))
+    assert decide_and_apply(state) == ([], [1])
+
+
+def test_so_does_the_repair_of_another_replica():
+    pay = replace(a_kind("pay", 1, HIGH), revision=2)
+    pay = replace(pay, key=pay.key._replace(app="pay"))
+    old = replace(a_task(4, "pay/1", node="n3", priority=HIGH), ready=False)
+    tasks = (old, a_task(5, "pay/1", priority=HIGH, revision=2))
+    moved = (replace(one, replica=one.replica._replace(app="pay")) for one in tasks)
+    state = updating(DB, a_node("n3", cpus=1), pay, *moved, specs={(pay.key, 1): pay.spec.task})
     assert decide_and_apply(state) == ([], [1])
