@@ -143,7 +143,7 @@ def _with_others(seen: Seen, spec: AppSpec, loaded: "Loaded", *, keep: bool) -> 
 
     whole = with_services_of(now)
     staying = (one for one in seen.services if keep or one.name in loaded.unselected)
-    refuse_to_cut_short(now, spec, {one.name for one in staying if one.running})
+    refuse_to_cut_short(now, spec, staying)
     refuse_taken_names(now, spec, whole, declared)
     if views := [one for one in seen.services if one.name in (loaded.whole or loaded).unselected]:
         again = repeated_tools(now, _as_held(whole, now, loaded), views)

@@ -58,10 +58,13 @@ def refuse_taken_names(now: AppSpec, own: AppSpec, spec: AppSpec, declared: AppS
     applied, former = {one.name for one in own.services}, dict(_files(now.services))
     shared = {(one.kind, one.name) for at, one in former.items() if at[0] in applied}
     used = {(one.kind, one.name) for _, one in _files(own.services)}
+    stored = {name for name, _ in _stored(now) & _stored(own)}
     meant = {at: one.name for at, one in _files(declared.services)}
     for at, one in _files(each for each in spec.services if each.name not in applied):
         if at not in former or one.digest == former[at].digest or meant.get(at) == one.name:
             continue
+        if one.kind is FileKind.SECRET and one.name in stored:
+            continue  # only the servers add its digest
         is_new = (one.kind, one.name) in used - shared
         if is_new or (at in meant and one.digest):
             raise InvalidInput(
@@ -69,6 +72,10 @@ def refuse_taken_names(now: AppSpec, own: AppSpec, spec: AppSpec, declared: AppS
                 f"would get the new one at {one.target}",
                 remedy=f"give {one.name} another name in the manifest, or apply {at[0]} too",
             )
+
+
+def _stored(spec: AppSpec) -> set[tuple[str, str]]:
+    return {(one.name, one.stored_name) for one in spec.secrets if one.external}
 
 
 def _files(services: Iterable[ServiceSpec]) -> Iterator[tuple[Place, Grant]]:

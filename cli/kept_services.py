@@ -109,23 +109,34 @@ def running_services(spec: AppSpec, views: Iterable[ServiceView]) -> Collection[
 
 
 def _is_over(count: ServiceView | None) -> bool:
-    return count is not None and bool(count.completed or count.failed or not count.desired)
+    return count is not None and bool(count.completed or count.failed)
 
 
 def _is_work(spec: AppSpec, service: ServiceSpec) -> bool:
     return service.is_job or looks_like_work(spec.services, service)
 
 
-def refuse_to_cut_short(now: AppSpec, own: AppSpec, running: Collection[str]) -> None:
-    """Raise InvalidInput if the applied services (*own*) would stop *running* work that stays."""
-    staying = [one for one in missing(now.services, own.services) if one.name in running]
-    for one in staying:
-        if _is_work(now, one) and _would_change(one, own, now.services):
+def refuse_to_cut_short(now: AppSpec, own: AppSpec, staying: Iterable[ServiceView]) -> None:
+    """Raise InvalidInput if the applied services (*own*) would change unfinished work among the
+    *staying* ones, or a service that may be a failed tool."""
+    views = {view.name: view for view in staying}
+    for one in missing(now.services, own.services):
+        why = _why_not_to_change(now, one, views[one.name]) if one.name in views else ""
+        if why and _would_change(one, own, now.services):
             raise InvalidInput(
-                f"{one.name} still runs, and a changed volume, network, config or secret would "
-                "stop it",
-                remedy=f"wait until it has ended, or name {one.name} too, which starts it again",
+                f"{one.name} {why}, and shares a volume, network, config or secret that changes",
+                remedy=f"try again later, or name {one.name} too, which starts it again",
             )
+
+
+def _why_not_to_change(app: AppSpec, service: ServiceSpec, count: ServiceView) -> str:
+    if _is_work(app, service):
+        is_halfway = 0 < count.completed < count.desired and not count.failed
+        return "still runs" if count.running or is_halfway else ""
+    # Servers of 0.1 do not count failed replicas.
+    is_unknown = count.desired and not (count.running or _is_over(count))
+    is_one_run = service.restart.condition is RestartCondition.NONE
+    return "is starting or has failed" if is_unknown and is_one_run else ""
 
 
 def finished_services(spec: AppSpec, views: Iterable[ServiceView]) -> Collection[str]:

@@ -12,7 +12,7 @@ from cli.kept_services import notes_on_others, with_kept
 from orb.contents import FileKind
 from orb.errors import InvalidInput
 from tests.cli.fake_control import a_service_view
-from tests.cli.test_keeping import loaded
+from tests.cli.test_keeping import loaded, with_secret
 
 CHECKED = {"healthcheck": {"test": "pg_isready"}}
 JOB = {"deploy": {"mode": "replicated-job"}}
@@ -26,8 +26,8 @@ def app(folder, content, name="ca", **services):
     )
 
 
-def only_web(before, after, running=1):
-    views = [a_service_view(one.name, running=running) for one in before.services]
+def only_web(before, after, running=1, **counts):
+    views = [a_service_view(one.name, running=running, **counts) for one in before.services]
     chosen = selected(after, ("web",), with_needs=False)
     return with_other_services(
         Seen(1, before, tuple(views)), chosen.app, chosen, keep=False, only=True
@@ -38,10 +38,13 @@ def sharing(folder, content, more):
     return app(folder, content, web={"configs": ["ca"]}, db={"configs": ["ca"], **more})
 
 
-@pytest.mark.parametrize("running", [0, 1])
+@pytest.mark.parametrize("running", [0, 1], ids=["without replicas", "running"])
 def test_a_database_that_is_never_restarted_is_no_tool(tmp_path, running):
     before, after = (sharing(tmp_path, one, {"restart": "no", **CHECKED}) for one in "ab")
-    assert [one.name for one in only_web(before.app, after, running).services] == ["db", "web"]
+    assert [one.name for one in only_web(before.app, after, running, desired=running).services] == [
+        "db",
+        "web",
+    ]
 
 
 @pytest.mark.parametrize("work", [{"restart": "no"}, JOB])
@@ -111,3 +114,28 @@ def test_a_name_that_both_had_is_refused_if_the_manifest_gives_the_other_its_own
     declared = app(tmp_path, "a", "ca-2", db=at("ca-2")).app
     with pytest.raises(InvalidInput, match="db already has a different config named ca"):
         refuse_taken_names(before, after, with_kept(after, before), declared)
+
+
+@pytest.mark.parametrize(
+    ("db", "counts", "why"),
+    [
+        ({"restart": "no", **CHECKED}, {"desired": 1}, "db is starting or has failed"),
+        (JOB, {"desired": 10, "completed": 4}, "db still runs"),
+    ],
+)
+def test_nothing_is_guessed_while_no_replica_runs(tmp_path, db, counts, why):
+    before, after = (sharing(tmp_path, one, db) for one in "ab")
+    with pytest.raises(InvalidInput, match=why):
+        only_web(before.app, after, 0, **counts)
+
+
+def test_a_service_may_begin_to_share_a_stored_secret(tmp_path):
+    def using(name):
+        services = {name: {"image": "app", "secrets": ["token"]}}
+        secrets = {"token": {"external": True}}
+        text = yaml.safe_dump({"name": "shop", "services": services, "secrets": secrets})
+        return loaded(tmp_path, text)
+
+    before, after = with_secret(using("admin").app, "sha256:" + "a" * 64), using("web")
+    whole = with_other_services(Seen(1, before), after.app, after, keep=True)
+    assert [one.name for one in whole.services] == ["admin", "web"]
