@@ -45,7 +45,10 @@ class Beside(Left):
             "inspect_volume": {"Driver": "local", "Mountpoint": "/x", "Options": options},
         }
 
-    async def read(self, call: Callable[..., Any], *given: Any, **_: Any) -> Any:
+    async def read(self, call: Callable[..., Any], *given: Any, **options: Any) -> Any:
+        if call.__name__ == "containers":
+            states = options["filters"]["status"] if options.get("all") else ["running"]
+            return [one for one in self.containers if one.get("ListedAs", "running") in states]
         if call.__name__ == "inspect_volume" and given != ("shop_data",):
             raise docker.errors.NotFound("no such volume")
         return self.answers.get(call.__name__) or await super().read(call)
@@ -86,6 +89,8 @@ def test_two_of_one_program_do_not_write_to_one_folder(mount: Mount) -> None:
     assert refused(mount) == why
     assert refused(mount, Image="built-by-compose", Labels=COMPOSE) == why
     assert refused(mount, Image="docker.io/library/app") == why
+    assert refused(mount, ListedAs="created") == why, "it has started on a full disk"
+    assert not refused(mount, ListedAs="created", State={"Running": False})
 
     assert not refused(mount, Image="backup")
     assert not refused(mount, State={"Running": False}), "a full disk has kept it in the list"

@@ -20,6 +20,7 @@ from agent.runtime.containers.anonymous_volumes import Container
 from agent.runtime.containers.body import LABEL_CLUSTER, Owner
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.images import Images, OfImage
+from agent.runtime.containers.listed_states import MAY_RUN
 from agent.runtime.containers.postgres_folders import subpath_of
 from agent.runtime.containers.tasks import has_labels_of_image
 from agent.runtime.lookups import Lookups
@@ -61,7 +62,8 @@ class OtherWriters:
         if not wanted:
             return
         api = await self._engine.connect()
-        for listed in await self._engine.read(api.containers):
+        may_run = {"status": list(MAY_RUN)}
+        for listed in await self._engine.read(api.containers, all=True, filters=may_run):
             for theirs in () if await self._is_task(listed) else listed.get("Mounts") or ():
                 mount = wanted.get(theirs["Destination"])
                 if not (mount and theirs.get("RW") and await self._is_one_place(theirs, mount)):
@@ -69,7 +71,7 @@ class OtherWriters:
                 with contextlib.suppress(docker.errors.NotFound):  # it has just been removed
                     other = await self._engine.read(api.inspect_container, listed["Id"])
                     if not other["State"]["Running"]:
-                        continue  # a full disk has kept it in the list
+                        continue  # on a full disk, only an inspection tells
                     is_same = subpath_of(other, mount.target) == normal(mount.subpath)
                     is_data = mount.target in declared or _may_be_data(other, mount, assignment)
                     if is_same and is_data and await self._runs_the_same(other, assignment):
