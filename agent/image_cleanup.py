@@ -7,7 +7,7 @@ removed, nor are images whose entry in the ledger is unreadable.
 import asyncio
 import json
 import os
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Final
@@ -68,8 +68,13 @@ class ImageLedger:
 
     def needed(self, pin: str, now: Millis) -> None:
         """Note that a task starts with this image; ignored if Orb has not pulled it."""
-        if (image := self.images.get(pin)) is not None:
-            self._change({**self.images, pin: replace(image, needed_at=now)})
+        self.all_needed((pin,), now)
+
+    def all_needed(self, pins: Iterable[str], now: Millis) -> None:
+        """Like `needed`, with one write for all."""
+        known = (self.images[pin] for pin in pins if pin in self.images)
+        if renewed := {one.pin: replace(one, needed_at=now) for one in known}:
+            self._change({**self.images, **renewed})
 
     def gone(self, pin: str) -> None:
         """Drop an image from the ledger."""
@@ -100,8 +105,8 @@ class ImageCleanup:
         days: int,
         low_share: float = LOW_SHARE,
     ) -> None:
-        """Images are removed *days* after the last task needed them, or earlier if less than
-        *low_share* of their disk is free."""
+        """Images are removed *days* after a task or release last needed them, or earlier if less
+        than *low_share* of their disk is free."""
         self._store = store
         self._ledger = ledger
         self._clock = clock
@@ -126,10 +131,9 @@ class ImageCleanup:
 
     async def clean(self) -> None:
         """Remove all images that are due. Raises RuntimeFailure."""
-        old = await self._old()
-        if not old:
-            return
-        for pin in await self._unshared(await self._unneeded([image.pin for image in old])):
+        unneeded = await self._unneeded()
+        old = await self._old(unneeded) if unneeded else []
+        for pin in await self._unshared([image.pin for image in old]):
             image = self._ledger.images.get(pin)
             if image is None or image not in old:  # a task has needed it in the meantime
                 continue
@@ -142,14 +146,14 @@ class ImageCleanup:
                 log.info("removed an image that no release needs", image=image.name)
             self._ledger.gone(pin)
 
-    async def _old(self) -> list[Brought]:
-        """The images that no task has needed for long enough, oldest first."""
+    async def _old(self, pins: Iterable[str]) -> list[Brought]:
+        """Those of the images that nothing has needed for long enough."""
         folder, _ = await self._store.folders()
         is_low = _free_share(folder) < self._low_share
         age_ms = FRESH_MS if is_low else self._unused_ms
         before = self._clock.now() - age_ms
-        old = [image for image in self._ledger.images.values() if image.needed_at <= before]
-        return sorted(old, key=lambda image: image.needed_at)[:ASKED_MAX]
+        images = filter(None, map(self._ledger.images.get, pins))
+        return [image for image in images if image.needed_at <= before]
 
     async def _unshared(self, unneeded: Sequence[str]) -> Sequence[str]:
         """Those of the pins whose image no other pin keeps. One image has several if it is in two
@@ -169,16 +173,24 @@ class ImageCleanup:
                 raise
             return ""
 
-    async def _unneeded(self, pins: Sequence[str]) -> Sequence[str]:
+    async def _unneeded(self) -> Sequence[str]:
+        """The images that no kept release needs, oldest first. The days of the others begin anew:
+        a task may run for months, and its app be deleted only to be applied again."""
+        images = self._ledger.images
+        pins = sorted(images, key=lambda pin: images[pin].needed_at)[:ASKED_MAX]
+        if not pins:
+            return ()
         self._answer = asyncio.get_running_loop().create_future()
         self._tell(pb.AgentMessage(held_images=pb.HeldImages(pins=pins)))
         try:
             async with asyncio.timeout(ANSWER_SECONDS_MAX):
-                return await self._answer
+                unneeded = set(await self._answer)
         except TimeoutError:
             return ()
         finally:
             self._answer = None
+        self._ledger.all_needed({*pins} - unneeded, self._clock.now())
+        return [pin for pin in pins if pin in unneeded]
 
 
 def _free_share(folder: str) -> float:

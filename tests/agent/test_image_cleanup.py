@@ -61,13 +61,29 @@ def test_an_image_goes_when_no_release_has_needed_it_for_its_days(tmp_path: Path
     async def tell(bench: Bench) -> None:
         await asyncio.sleep(6 * DAY_MS / 1000)
         await bench.cleanup.clean()
-        assert (bench.asked, bench.left) == ([], [OLD, NEW, THEIRS])
+        assert (bench.asked, bench.left) == ([[bench.old, bench.new]], [OLD, NEW, THEIRS])
         await asyncio.sleep(DAY_MS / 1000)
         await bench.cleanup.clean()
-        assert (bench.asked, bench.left) == ([[bench.old, bench.new]], [NEW, THEIRS])
+        assert bench.left == [NEW, THEIRS]
 
     story(bench, tell)
     assert list(ImageLedger(tmp_path).images) == [bench.new]
+
+
+def test_the_days_begin_when_an_app_that_has_run_for_months_is_deleted(tmp_path: Path) -> None:
+    async def tell(bench: Bench) -> None:
+        bench.needed.update({bench.old, bench.new})
+        await asyncio.sleep(90 * DAY_MS / 1000)
+        await bench.cleanup.clean()
+        bench.needed.clear()
+        await asyncio.sleep(6 * DAY_MS / 1000)
+        await bench.cleanup.clean()
+        assert bench.left == [OLD, NEW, THEIRS]
+        await asyncio.sleep(DAY_MS / 1000)
+        await bench.cleanup.clean()
+        assert bench.left == [THEIRS]
+
+    story(Bench(tmp_path, needed=set()), tell)
 
 
 def test_a_task_that_needs_it_again_keeps_it(tmp_path: Path) -> None:
@@ -163,6 +179,9 @@ def test_an_image_stays_while_a_release_needs_it_under_another_digest(tmp_path: 
         await bench.cleanup.clean()
         assert bench.left == [THEIRS]
         bench.needed.clear()
+        await bench.cleanup.clean()
+        assert bench.left == [THEIRS]
+        await asyncio.sleep(7 * DAY_MS / 1000)
         await bench.cleanup.clean()
         assert (bench.left, bench.ledger.images) == ([], {})
 
