@@ -108,7 +108,10 @@ class Prober:
 
     async def _wait(self, check: Healthcheck, tell: Callable[[], None]) -> None:
         """Wait for the next probe, and *tell* what changes meanwhile about the port."""
-        left = verdict.wait_before_next(check, self.health, has_port=self._has_port())
+        age_ms = 0 if self._since is None else self._passed() - self._since
+        left = verdict.wait_before_next(
+            check, self.health, has_port=self._has_port(), age_ms=age_ms
+        )
         pause = REACH_AGAIN_MS
         while self._is_closed and left > pause:
             await self._clock.sleep(pause / 1000)

@@ -141,13 +141,15 @@ def first_asked_ms(check: Healthcheck) -> int:
     return max(check.interval_ms, slowed_ms)
 
 
-def wait_before_next(check: Healthcheck, health: Health, *, has_port: bool = True) -> Millis:
+def wait_before_next(
+    check: Healthcheck, health: Health, *, has_port: bool = True, age_ms: int = 0
+) -> Millis:
     """The wait before the next probe. Without a port, only a long start interval can keep a command
     from disturbing the start."""
     if health.was_ready:
         is_soon = not health.ready and not is_declared(check)
         return check.start_interval_ms if is_soon else check.interval_ms
-    is_starting = health.asked * check.start_interval_ms < check.start_period_ms
+    is_starting = max(age_ms, health.asked * check.start_interval_ms) < check.start_period_ms
     if is_starting and is_slowed(check) and not has_port:
         return Millis(min(check.start_interval_ms, check.start_period_ms))
     if health.asked == 0:

@@ -91,6 +91,7 @@ def test_a_long_start_interval_ends_with_the_start_period() -> None:
     waits = [wait_before_next(check, Health(asked=asked), has_port=False) for asked in (0, 1, 9)]
 
     assert waits == [30_000, 30_000, 1_000]
+    assert wait_before_next(check, Health(), has_port=False, age_ms=60_000) == 0, "a new agent"
 
 
 def test_the_declared_check_goes_before_the_one_of_the_image() -> None:
