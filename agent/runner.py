@@ -135,6 +135,7 @@ class Runner:
             await self._tools.clock.sleep(pause)
             await self._list_anew()
             self._found = self._container
+            self._record.begin(has_container=self._found is not None)
 
     def _next_step(self) -> Step:
         if self._container is self._found:  # later listings may be older than a start

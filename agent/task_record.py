@@ -24,7 +24,8 @@ class TaskRecord:
     def begin(self, *, has_container: bool) -> None:
         """Announce the task. If the servers know of a start that its record lacks, as on a full
         disk or in an older copy, it may have done its work and must not start again."""
-        may_have_run = not has_container and self.report.state < TaskState.STARTING
+        known = TaskState.STARTING if self.assignment.starting else TaskState.RUNNING
+        may_have_run = not has_container and self.report.state < known
         if may_have_run and (gone := recalled(self.assignment, None)):
             self.publish(gone)
         else:

@@ -520,6 +520,32 @@ def test_a_start_that_may_be_late_is_stopped_also_if_the_servers_know_of_it() ->
     with_bench(story)
 
 
+@pytest.mark.parametrize("stored", [S.PREPARING, S.STARTING])
+@pytest.mark.parametrize("seconds", [0, 20])
+def test_a_job_with_an_outdated_record_does_not_run_again_if_its_container_goes(
+    stored: TaskState, seconds: int
+) -> None:
+    class Damaged(FakeRuntime):
+        left = (
+            Running(task=TaskId(1), container_id="c", started=False, running=False, remark="?"),
+        )
+
+        async def list(self):
+            return await super().list() or [*self.left]
+
+    async def main() -> None:
+        bench = Bench(Damaged(LoopClock()))
+        bench.store.keep(Kept(an_assignment(1), Report(task=TaskId(1), state=stored)))
+        async with bench.working() as worker:
+            worker.take([replace(an_assignment(1), started=True)])
+            await asyncio.sleep(seconds)
+            bench.runtime.left = ()
+            await asyncio.sleep(100)
+        assert (bench.reporter.last(1).state, await bench.here()) == (S.FAILED, [])
+
+    run(main())
+
+
 def test_a_new_agent_spares_a_running_container_that_only_the_list_shows_as_created() -> None:
     class Slow(FakeRuntime):
         unclear = 0

@@ -512,17 +512,19 @@ def test_an_agent_that_lost_its_store_takes_over_what_is_assigned_to_it() -> Non
     with_bench(story)
 
 
-@pytest.mark.parametrize(
-    ("state", "runs"), [(S.ASSIGNED, False), (S.PREPARING, False), (S.STARTING, True)]
-)
-def test_an_outdated_record_does_not_start_a_task_again(state: TaskState, *, runs: bool) -> None:
+@pytest.mark.parametrize("state", [S.ASSIGNED, S.PREPARING, S.STARTING])
+@pytest.mark.parametrize("starting", [False, True])
+def test_an_outdated_record_does_not_start_a_task_again(
+    state: TaskState, *, starting: bool
+) -> None:
     """The disk was full, or the record is from an older copy; then the container was pruned. Only
-    a start that the record shows as begun is continued."""
+    a start that the record shows as begun, and the servers as unfinished, is continued."""
+    runs = starting and state is S.STARTING
 
     async def story(bench: Bench) -> None:
         bench.store.keep(Kept(an_assignment(1), Report(task=TaskId(1), state=state)))
         async with bench.working() as worker:
-            worker.take([replace(an_assignment(1), started=True)])
+            worker.take([replace(an_assignment(1), started=True, starting=starting)])
             await asyncio.sleep(5)
             expected = ([(1, True)], False) if runs else ([], True)
             assert (await bench.here(), bench.reporter.last(1).gone) == expected
