@@ -14,8 +14,8 @@ import pytest
 
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.engine import Engine
-from agent.runtime.containers.images import WITHOUT_LAYERS, Images, OfImage
-from agent.runtime.containers.pulls import error_in
+from agent.runtime.containers.images import FLUSH_SECONDS_MAX, WITHOUT_LAYERS, Images, OfImage
+from agent.runtime.containers.pulls import Pulls, error_in
 from agent.runtime.containers.registry_errors import is_about_image, is_passing
 from controlplane.dispatcher.image_questions import REGISTRY_WITHIN_S
 from orb.spec import ContainerSpec
@@ -219,6 +219,8 @@ class Loading(Engine):
         return b'{"stream":"Loaded image ID: sha256:1\\n"}'
 
     async def read(self, call: Callable[..., Any], *named: Any, **__: Any) -> Any:
+        if call.__name__ == "info":
+            return {"DockerRootDir": "/nowhere/docker"}
         return [] if call.__name__ == "containers" else self.images.get(named[0])
 
     async def change(self, call: Callable[..., Any], *named: Any, **__: Any) -> Any:
@@ -242,7 +244,31 @@ def test_an_image_that_arrives_without_its_content_does_not_stay() -> None:
 
 
 def test_an_image_may_have_no_layers() -> None:
-    assert run(Images(Loading({"Type": "layers"})).load(an_archive())) == ("sha256:1",)
+    assert asyncio.run(Images(Loading({"Type": "layers"})).load(an_archive())) == ("sha256:1",)
+
+
+@pytest.mark.parametrize("seconds", [3, 3_000])
+@pytest.mark.parametrize("is_pulled", [False, True])
+def test_a_new_image_is_written_to_the_disk_unless_that_hangs(
+    monkeypatch: pytest.MonkeyPatch, seconds: int, *, is_pulled: bool
+) -> None:
+    """Else a power failure leaves it with empty files."""
+    flushed = []
+
+    async def flush(folder: str) -> None:
+        await asyncio.sleep(seconds)
+        flushed.append(folder)
+
+    async def arrive() -> float:
+        images, began = Images(Loading({"Type": "layers"})), asyncio.get_running_loop().time()
+        await (images.pull("web:1", "") if is_pulled else images.load(an_archive()))
+        return asyncio.get_running_loop().time() - began
+
+    monkeypatch.setattr("agent.runtime.containers.images.flush", flush)
+    monkeypatch.setattr(Pulls, "pull", lambda *_: asyncio.sleep(0))
+
+    expected = (3, ["/nowhere/docker"]) if seconds == 3 else (FLUSH_SECONDS_MAX, [])
+    assert (run(arrive()), flushed) == expected
 
 
 def test_an_image_that_the_containerd_store_has_pulled_by_digest_is_removed() -> None:

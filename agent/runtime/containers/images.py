@@ -15,6 +15,7 @@ import docker.errors
 
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.engine import ARCHIVE_SECONDS_MAX, Engine, closing, refusal
+from agent.runtime.containers.file_commands import flush
 from agent.runtime.containers.host_config import exposed_ports
 from agent.runtime.containers.image_config import ImageConfigs, lacks_content
 from agent.runtime.containers.image_folder import image_folder
@@ -35,6 +36,7 @@ from orb.images import (
     short,
     with_tag,
 )
+from orb.logs import Logger
 from orb.spec import DEFAULT_ENVIRONMENT, ContainerSpec, Healthcheck, TaskSpec
 from orb.validate.container import plain_target
 
@@ -51,6 +53,10 @@ WITHOUT_LAYERS: Final = (
     "the sender's Docker Engine has exported it without layers; use a registry, or build it with "
     "buildx"
 )
+FLUSH_SECONDS_MAX: Final = 20.0
+"""After this time a new image counts as arrived, while the kernel goes on writing it."""
+
+log = Logger("images")
 
 
 @dataclass(frozen=True, slots=True)
@@ -225,7 +231,17 @@ class Images:
             if lacks_content(await self._inspect_named(identity) or {}):
                 await self.remove(identity, "")
                 raise RuntimeFailure(WITHOUT_LAYERS)
+        await self._flush()
         return loaded
+
+    async def _flush(self) -> None:
+        """The engine does not write new layers to the disk. After a power failure it would list the
+        image with empty files, and neither a pull nor a load would replace them."""
+        try:
+            async with asyncio.timeout(FLUSH_SECONDS_MAX):
+                await flush((await self.folders())[0])
+        except (OSError, RuntimeFailure) as error:  # as with a remote engine, or without root
+            log.debug("a new image is not yet on the disk", why=str(error) or "that takes too long")
 
     async def tag(self, identity: str, image: str) -> None:
         """Make the name refer to this image. Raises RuntimeFailure."""
@@ -334,6 +350,7 @@ class Images:
     async def pull(self, image: str, platform: str, login: Login | None = None) -> None:
         """Pull the image. Raises RuntimeFailure."""
         await self._pulls.pull(image, platform, login)
+        await self._flush()
 
     async def close(self) -> None:
         """Give up the pulls that are under way."""
