@@ -1,12 +1,12 @@
 """Remembers the cluster that this machine belongs to, so that another cluster, or servers from
 before a recovery, cannot end its tasks."""
 
-import os
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, Protocol
 
+from orb.durable_files import write_durably
 from orb.errors import Conflict
 from orb.logs import Logger
 from orb.recoveries import LeftOver, is_left_over
@@ -94,13 +94,9 @@ class DiskCluster:
 
     def remember(self, identity: str, recoveries: Sequence[str] = ()) -> None:
         """Remember this cluster durably (fsync)."""
-        beside, lines = self._path.with_suffix(".partial"), [identity, *recoveries]
+        lines = [identity, *recoveries]
         try:
-            with beside.open("w") as file:
-                file.writelines(f"{line}\n" for line in lines)
-                file.flush()
-                os.fsync(file.fileno())
-            beside.replace(self._path)
+            write_durably(self._path, "".join(f"{line}\n" for line in lines).encode())
         except OSError as error:
             self._unsaved = lines
             log.warning("cannot store the identity of the cluster", why=str(error))
@@ -123,9 +119,7 @@ def check_node(directory: Path, name: str) -> None:
     with suppress(OSError):  # a full disk must not keep the agent from starting
         line = path.read_text(errors="replace") if path.exists() else ""
         if not line.endswith("\n"):
-            beside = path.with_suffix(".partial")
-            beside.write_text(f"{name}\n")
-            beside.replace(path)
+            write_durably(path, f"{name}\n".encode())
         elif line.strip() != name:
             raise Conflict(
                 f"{directory} belongs to the node {line.strip()}, whose containers and volumes "
@@ -156,7 +150,7 @@ def check_authority(directory: Path, mark: str, *, uses_docker: bool) -> None:
                 ),
             )
         path.unlink(missing_ok=True)  # a former mark must not stay if the write fails
-        path.write_text(f"{mark}\n")
+        write_durably(path, f"{mark}\n".encode())
 
 
 def accept(cluster: Cluster, said: str, recoveries: Sequence[str]) -> None:

@@ -16,6 +16,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from agent.runtime.base import Runtime
+from orb.durable_files import write_durably
 from orb.ids import AppKey, NodeName
 from orb.logs import Logger
 from orb.mount_table import MountEntry, mount_entries, mount_table
@@ -236,9 +237,9 @@ def machine_identity(data: Path, boot: Path = BOOT) -> str:
     path = data / "machine"
     try:
         folder = path.read_text(errors="replace").strip() if path.exists() else ""
-        if not _FOLDER.fullmatch(folder):  # a full disk or a power failure leaves an empty file
+        if not _FOLDER.fullmatch(folder):  # an older agent may have left an empty file
             folder = secrets.token_hex(4)
-            path.write_text(f"{folder}\n")
+            write_durably(path, f"{folder}\n".encode())
         booted = boot.read_text().strip().replace("-", "")
     except OSError:
         return ""  # then the servers cannot detect a clone of this machine

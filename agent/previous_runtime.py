@@ -6,6 +6,7 @@ from typing import Final
 
 from agent.config import RuntimeKind
 from agent.store import DiskStore
+from orb.durable_files import write_durably
 from orb.lifecycle import TERMINAL
 
 FILE: Final = "runtime"
@@ -38,9 +39,8 @@ def remember(data: Path, runtime: str) -> None:
     """Remember the current runtime. If the disk is full, the tasks themselves show it."""
     path, text = data / FILE, f"{runtime}\n"
     with contextlib.suppress(OSError):
-        # Leave an unchanged file alone: writing it would truncate it first.
         if not path.exists() or path.read_text(errors="replace") != text:
-            path.write_text(text)
+            write_durably(path, text.encode())
 
 
 runtime_left = previous_runtime

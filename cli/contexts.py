@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from cli.screen import note_once
+from orb.durable_files import write_durably
 from orb.encodings import decoded
 from orb.errors import InvalidInput, NotFound, OrbError
 
@@ -315,6 +316,4 @@ def _path(name: str, environ: Mapping[str, str]) -> Path:
 
 def _write(path: Path, text: str) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
-    partial = path.with_name(path.name + ".partial")
-    partial.write_text(text, encoding="utf-8")
-    partial.replace(path)
+    write_durably(path, text.encode())

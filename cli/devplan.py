@@ -18,6 +18,7 @@ from ipaddress import IPv4Network
 from pathlib import Path
 from typing import Final, Literal
 
+from orb.durable_files import write_durably
 from orb.errors import Conflict, InvalidInput, NotFound
 from orb.routes import SERVICE_NETWORK
 
@@ -235,10 +236,8 @@ def save(plan: Plan) -> None:
     fields = dataclasses.asdict(plan)
     del fields["directory"]
     plan.directory.mkdir(parents=True, exist_ok=True)
-    path = _file(plan.directory)
-    partial = path.with_name(path.name + ".partial")
-    partial.write_text(json.dumps({"version": PLAN_VERSION, **fields}, indent=2), encoding="utf-8")
-    partial.replace(path)
+    text = json.dumps({"version": PLAN_VERSION, **fields}, indent=2)
+    write_durably(_file(plan.directory), text.encode())
 
 
 def new_servers(count: int, directory: Path) -> tuple[DevServer, ...]:

@@ -13,6 +13,7 @@ from urllib.parse import quote
 import msgspec
 
 from agent.runtime.lookups import Lookups
+from orb.durable_files import sync, write_durably
 from orb.logs import Logger
 
 FILE: Final = "former-volumes.json"
@@ -23,6 +24,7 @@ NOT_HERE: Final = (
     "was on this node, but is not now: a disk is not mounted, or the machine was replaced or has "
     "returned to a snapshot"
 )
+BEFORE_A_COPY: Final = "Scale the service to 0 while you copy data there: it would start on a part"
 _NAMES: Final = msgspec.json.Decoder(list[str])
 
 log = Logger("volumes")
@@ -55,10 +57,14 @@ class FormerVolumes:
         """Remember further ones. If the machine *is reinstalled*, bound folders may exist without
         their data: as mount points, or because a script has prepared them."""
         self._write(self.names().union(names))
-        for note in self._notes(name for name in names if is_reinstalled and name.startswith("/")):
+        notes = self._notes(name for name in names if is_reinstalled and name.startswith("/"))
+        for note in notes:
             with suppress(OSError):  # a full disk must not keep the agent away
                 note.parent.mkdir(exist_ok=True)
                 note.touch()
+        if notes:
+            sync(notes[0].parent)
+            sync(notes[0].parent.parent)
 
     def notes_of(self, folders: Iterable[str]) -> list[Path]:
         """The notes of those folders in which files are expected."""
@@ -91,10 +97,8 @@ class FormerVolumes:
     def _write(self, wanted: frozenset[str]) -> None:
         if self._file is None or wanted == self.names():
             return
-        fresh = self._file.with_suffix(".new")
-        try:
-            fresh.write_bytes(msgspec.json.encode(sorted(wanted)))
-            fresh.replace(self._file)
+        try:  # the servers name them only once
+            write_durably(self._file, msgspec.json.encode(sorted(wanted)))
         except OSError as error:
             log.warning("cannot store which volumes the node had", file=self._file, why=str(error))
 

@@ -22,6 +22,7 @@ from controlplane.raft.segments import Entry, HardState, Record
 from controlplane.raft.settings import RaftSettings
 from controlplane.raft.snapshots import Configuration, MemberRecord, decode_config, encode_config
 from controlplane.raft.storage import FIRST_INDEX, IDENTITY, Recovered, Storage
+from orb.durable_files import sync
 from orb.errors import Conflict, InvalidInput, NotFound, StorageDamaged
 from orb.file_permissions import reachable
 from orb.logs import Logger
@@ -161,6 +162,8 @@ def recover(
         raise NotFound(f"there is no folder {directory}", remedy="check the option `data`")
     disk = FolderDisk(directory)
     try:
+        for file in filter(Path.is_file, directory.iterdir()):
+            sync(file)  # it may just have been copied from a backup
         return go_on_alone(disk, name, member, salt, runs, listed)
     finally:
         disk.close()

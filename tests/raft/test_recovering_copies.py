@@ -242,3 +242,16 @@ def test_a_lost_block_does_not_pass_for_the_gap_of_a_copy(tmp_path: Path, into_f
         recovered(tmp_path)
 
     assert digests(tmp_path) == before
+
+
+def test_the_files_of_a_copy_are_on_the_disk_before_the_server_continues(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """`cp` does not wait for the disk, so a power failure would leave a snapshot empty."""
+    a_copy(tmp_path)
+    copied, synced = {one.stat().st_ino for one in tmp_path.iterdir()}, set()
+    monkeypatch.setattr(os, "fsync", lambda descriptor: synced.add(os.fstat(descriptor).st_ino))
+
+    recovered(tmp_path)
+
+    assert copied - synced == set()

@@ -1,7 +1,6 @@
 """Creates the folders that hold the data of volumes, and looks at them outside of the event loop:
 they may be on a file server that hangs."""
 
-import os
 from collections.abc import Callable, Collection
 from contextlib import suppress
 from functools import partial
@@ -11,6 +10,7 @@ from typing import Any, Final, TypeVar, TypeVarTuple, cast
 from agent.runtime.base import RuntimeFailure, not_written
 from agent.runtime.lookups import Lookups
 from agent.runtime.strict_paths import is_dir
+from orb.durable_files import sync
 
 _LOOKUPS: Final[Lookups[Any]] = Lookups()
 
@@ -60,8 +60,7 @@ def _without_folder(root: Path, names: Collection[str]) -> set[str]:
 def sync_options(mountpoint: str) -> None:
     """Write the options of a new volume to the disk. The engine does not, and does not start if a
     power failure has left that file empty."""
-    with suppress(OSError), Path(mountpoint).with_name("opts.json").open("rb") as file:
-        os.fsync(file.fileno())
+    sync(Path(mountpoint).with_name("opts.json"))
 
 
 def is_seen(mountpoint: str) -> bool:
