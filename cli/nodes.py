@@ -382,7 +382,8 @@ def _awaited(view: NodeView) -> str:
     start = f"  {view.name} waits for {plain(names)}{more} to finish"
     them, they_are = ("it", "it is") if len(view.jobs) == 1 else ("them", "they are")
     if view.jobs_until is None:
-        return f"{start}; `orbctl drain {view.name} --job-timeout 0s` stops {them}"
+        stop = f"`orbctl drain {view.name} --job-timeout 0s` stops {them}"
+        return f"{start}; {stop}, unless data keeps {them} on the node"
     return f"{start}; {they_are} stopped {until(view.jobs_until, now())}"
 
 

@@ -18,7 +18,7 @@ import pytest
 from agent.files import DiskFiles
 from agent.runtime.base import OutputLine, Running, RuntimeFailure
 from agent.runtime.cgroups import Cgroups
-from agent.runtime.former_volumes import NOT_HERE, FormerVolumes
+from agent.runtime.former_volumes import BEFORE_A_COPY, NOT_HERE, FormerVolumes
 from agent.runtime.processes.folder import Folder, check_not_copied
 from agent.runtime.processes.plan import signal_number
 from agent.runtime.processes.runtime import ProcessRuntime
@@ -457,7 +457,7 @@ def test_a_machine_that_replaces_another_starts_no_process_without_its_data(
         assert str(failure.value) == (
             "the volume default.shop.my-data was on this node, but is not now: a disk is not "
             "mounted, or the machine was replaced or has returned to a snapshot; `install -d "
-            f"{folder}` there lets it start empty"
+            f"{folder}` there lets it start empty. {BEFORE_A_COPY}"
         )
         assert failure.value.temporary
         folder.mkdir(parents=True)
@@ -1007,7 +1007,9 @@ def test_a_bound_folder_that_the_node_had_is_not_created_empty(tmp_path: Path, b
     async def story(runtime: ProcessRuntime) -> None:
         with pytest.raises(RuntimeFailure) as failure:
             await runtime.start(task)
-        why = f"{folder} {NOT_HERE}; `install -d {folder}` there lets it start empty"
+        why = (
+            f"{folder} {NOT_HERE}; `install -d {folder}` there lets it start empty. {BEFORE_A_COPY}"
+        )
         assert (str(failure.value), failure.value.temporary) == (why, True)
         folder.mkdir()
         assert (await runtime.start(task)).exit_code is None

@@ -402,6 +402,7 @@ def test_a_drain_names_the_jobs_that_it_waits_for_and_takes_a_time_limit(
     result = orbctl("drain", "n1", "-y", "--job-timeout", "5m", "--timeout", "1s")
     assert result.exit_code == 3
     waits = "n1 waits for shop.migrate/1 to finish; `orbctl drain n1 --job-timeout 0s` stops it"
+    waits += ", unless data keeps it on the node"
     assert waits in result.stdout
     assert [request.job_timeout_ms for request in cluster.asked("SetAvailability")] == [300_000]
 

@@ -11,7 +11,7 @@ import pytest
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.body import Owner
 from agent.runtime.containers.runtime import DockerRuntime
-from agent.runtime.former_volumes import NOT_HERE, FormerVolumes
+from agent.runtime.former_volumes import BEFORE_A_COPY, NOT_HERE, FormerVolumes
 from agent.runtime.task_files import Places
 from orb.ids import AppKey, Millis, ReplicaKey, TaskId
 from orb.spec import Mount, MountKind
@@ -95,7 +95,8 @@ def test_a_machine_that_replaces_another_starts_no_task_without_its_data(
             await runtime.start(assignment(1, mounts=mounts))
         folder = Path(engine.info()["DockerRootDir"], "orb-volumes", name)
         assert str(failure.value) == (
-            f"the volume {name} {NOT_HERE}; `mkdir -p {folder}` there lets it start empty"
+            f"the volume {name} {NOT_HERE}; `mkdir -p {folder}` there lets it start empty. "
+            f"{BEFORE_A_COPY}"
         )
         assert failure.value.temporary
         folder.mkdir(parents=True)  # noqa: ASYNC240 - nothing else runs here
@@ -313,7 +314,7 @@ def test_a_bound_folder_that_the_node_had_is_not_created_empty(
         FormerVolumes(tmp_path).add([str(folder)])
         with pytest.raises(RuntimeFailure) as failure:
             await runtime.start(task)
-        why = f"{folder} {NOT_HERE}; `mkdir -p {folder}` there lets it start empty"
+        why = f"{folder} {NOT_HERE}; `mkdir -p {folder}` there lets it start empty. {BEFORE_A_COPY}"
         assert (str(failure.value), failure.value.temporary) == (why, True)
         folder.mkdir()
         await runtime.start(task)

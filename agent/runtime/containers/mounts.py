@@ -19,7 +19,7 @@ from agent.runtime.containers.engine import (
     Engine,
     at_least,
 )
-from agent.runtime.former_volumes import NOT_HERE, FormerVolumes
+from agent.runtime.former_volumes import BEFORE_A_COPY, NOT_HERE, FormerVolumes
 from agent.runtime.task_files import Places, is_needless
 from orb.host_paths import is_a_file
 from orb.spec import Mount, MountKind, VolumeSpec
@@ -102,7 +102,7 @@ async def _check_not_lost(engine: Engine, mount: Mount) -> None:
         if not failure.path_missing:
             raise
         command = f"mkdir -p {quote(mount.source)}"
-        why = f"{mount.source} {NOT_HERE}; `{command}` there lets it start empty"
+        why = f"{mount.source} {NOT_HERE}; `{command}` there lets it start empty. {BEFORE_A_COPY}"
         raise RuntimeFailure(why, temporary=True) from None
 
 

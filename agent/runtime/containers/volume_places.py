@@ -21,6 +21,7 @@ from agent.runtime.containers.anonymous_volumes import Container
 from agent.runtime.containers.body import LABEL_OWNER
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.volume_folders import NoAnswer, look_at, sync_options
+from agent.runtime.former_volumes import BEFORE_A_COPY
 from agent.runtime.strict_paths import exists, is_dir
 from orb.logs import Logger
 from orb.mount_table import mount_entries, mount_table
@@ -88,7 +89,8 @@ def _check_folder(volume: Volume) -> None:
         name = volume["Name"]
         raise RuntimeFailure(
             f"the data of the volume {name} is not at {folder}: is its disk mounted? If it was "
-            f"deleted, `docker volume rm {name}` is the first step to let it start empty",
+            f"deleted, `docker rm $(docker ps -aq -f volume={name}); docker volume rm {name}` is "
+            f"the first step to let it start empty. {BEFORE_A_COPY}",
             temporary=True,
         )
 

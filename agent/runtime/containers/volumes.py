@@ -65,7 +65,7 @@ from agent.runtime.containers.volume_places import (
     remove_former,
 )
 from agent.runtime.data_disks import NOTES, DataDisks
-from agent.runtime.former_volumes import NOT_HERE, FormerVolumes
+from agent.runtime.former_volumes import BEFORE_A_COPY, NOT_HERE, FormerVolumes
 from orb.ids import AppKey, ReplicaKey
 from orb.logs import Logger
 from orb.spec import MountKind, VolumeSpec
@@ -263,9 +263,8 @@ class Volumes:
         elif not (why := await former.why_lost()):
             return
         command = f"mkdir -p {quote(str(root / name))}" if root else f"docker volume create {name}"
-        raise RuntimeFailure(
-            f"the volume {name} {why}; `{command}` there lets it start empty", temporary=True
-        )
+        remedy = f"`{command}` there lets it start empty. {BEFORE_A_COPY}"
+        raise RuntimeFailure(f"the volume {name} {why}; {remedy}", temporary=True)
 
     async def _has_moved(self, volume: Volume, folder: Path) -> bool:
         """Whether the engine's data was moved to another disk, and this volume, which led to the

@@ -15,7 +15,7 @@ from typing import Final, NotRequired, TypedDict
 import msgspec
 
 from agent.runtime.base import STOP_GRACE_MS, RuntimeFailure, missing_path
-from agent.runtime.former_volumes import NOT_HERE, FormerVolumes
+from agent.runtime.former_volumes import BEFORE_A_COPY, NOT_HERE, FormerVolumes
 from agent.runtime.names import NO_ADDRESSES, Addresses
 from agent.runtime.processes.ports import bind, port_variables
 from agent.runtime.processes.unsupported import clashes, file_clashes, remark
@@ -305,7 +305,8 @@ def _check_new(folder: Path, place: Place, user: User | None) -> None:
     owner = "" if user is None else f" -o {user[0]} -g {user[1]}"
     what = f"the volume {path.name}" if path.parent == place.volumes else path
     raise RuntimeFailure(
-        f"{what} {NOT_HERE}; `install -d{owner} {quote(str(path))}` there lets it start empty",
+        f"{what} {NOT_HERE}; `install -d{owner} {quote(str(path))}` there lets it start empty"
+        f". {BEFORE_A_COPY}",
         temporary=True,
     )
 
