@@ -412,6 +412,7 @@ def test_an_app_that_is_written_out_is_read_back_the_same(
     assert found.app == app
     said = ("sees every gpu", "is not active yet", "have the same address", "only to IPv4")
     said += ("never fails a release", "sees no requests at its ports", "does its work")
+    said += ("a `hostname` also leads to containers that are not ready",)  # if a text names it
     for one in app.services:
         if ENDPOINT in one.task.container.networking.endpoints:
             said += (f"replicas of {one.name} have the address 10.0.0.5",)
