@@ -85,6 +85,11 @@ class NodeNames:
         first, heard_s = self._holder(node)
         silent_s = (now - heard_s) / patience
         if first is not None and _keeps(first, session.claim, silent_s, is_connected):
+            if node not in self._holders and _may_be_rebooted(first, session.claim):
+                raise Denied(
+                    f"this machine was {node} before its reboot, or is a clone of it",
+                    remedy=f"it gets the name unless another one connects within {GONE_S:g} s",
+                )
             self._refuse(Twins(node, first, session.claim, now))
         if first is not None and self._waits_as_clone(session, first, heard_s):
             self._refuse(Twins(node, first, session.claim, now, waits=True))
@@ -141,6 +146,10 @@ class NodeNames:
                 "and give it its own name and certificate with `orbctl init --node NAME`"
             ),
         )
+
+
+def _may_be_rebooted(first: Claim, other: Claim) -> bool:
+    return first.address == other.address and not first.has_other_folder(other)
 
 
 def _keeps(first: Claim, other: Claim, silent_s: float, is_connected: bool) -> bool:  # noqa: FBT001 - a fact

@@ -227,3 +227,23 @@ def test_older_agents_are_told_apart_by_their_addresses() -> None:
             await connect(scene, replace(CLONE, machine=""))
 
     in_a_scene(story)
+
+
+def test_a_node_that_boots_with_its_server_is_not_reported_as_a_clone(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    node = a_node("n1")
+    facts = replace(node.facts, machine=FIRST.machine, address=FIRST.address)
+    rebooted = replace(FIRST, machine="cccc-1111")
+
+    async def story(scene: Scene) -> None:
+        scene.dispatcher.names.begin()
+        with pytest.raises(Denied, match="this machine was n1 before its reboot, or is a clone"):
+            await connect(scene, rebooted)
+        assert caplog.messages == []
+        with pytest.raises(Denied, match="another machine is n1"):
+            await connect(scene, CLONE)
+        await LoopClock().sleep(5)
+        assert (await connect(scene, rebooted)).ended is None
+
+    in_a_scene(story, a_state_with(replace(node, facts=facts)))
