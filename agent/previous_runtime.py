@@ -40,6 +40,7 @@ def remember(data: Path, runtime: str) -> None:
     path, text = data / FILE, f"{runtime}\n"
     with contextlib.suppress(OSError):
         if not path.exists() or path.read_text(errors="replace") != text:
+            path.unlink(missing_ok=True)  # the former one must not stay if the write fails
             write_durably(path, text.encode())
 
 

@@ -24,7 +24,10 @@ NOT_HERE: Final = (
     "was on this node, but is not now: a disk is not mounted, or the machine was replaced or has "
     "returned to a snapshot"
 )
-BEFORE_A_COPY: Final = "Scale the service to 0 while you copy data there: it would start on a part"
+BEFORE_A_COPY: Final = (
+    "It starts as soon as that exists: copy data under another name and rename it afterwards, or "
+    "scale the service to 0 meanwhile"
+)
 _NAMES: Final = msgspec.json.Decoder(list[str])
 
 log = Logger("volumes")

@@ -14,7 +14,7 @@ import pytest
 
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.engine import Engine
-from agent.runtime.containers.images import FLUSH_SECONDS_MAX, WITHOUT_LAYERS, Images, OfImage
+from agent.runtime.containers.images import WITHOUT_LAYERS, Images, OfImage
 from agent.runtime.containers.pulls import Pulls, error_in
 from agent.runtime.containers.registry_errors import is_about_image, is_passing
 from controlplane.dispatcher.image_questions import REGISTRY_WITHIN_S
@@ -244,31 +244,38 @@ def test_an_image_that_arrives_without_its_content_does_not_stay() -> None:
 
 
 def test_an_image_may_have_no_layers() -> None:
-    assert asyncio.run(Images(Loading({"Type": "layers"})).load(an_archive())) == ("sha256:1",)
+    assert run(Images(Loading({"Type": "layers"})).load(an_archive())) == ("sha256:1",)
 
 
-@pytest.mark.parametrize("seconds", [3, 3_000])
 @pytest.mark.parametrize("is_pulled", [False, True])
-def test_a_new_image_is_written_to_the_disk_unless_that_hangs(
-    monkeypatch: pytest.MonkeyPatch, seconds: int, *, is_pulled: bool
+def test_new_images_are_written_to_the_disk_while_their_tasks_go_on(
+    monkeypatch: pytest.MonkeyPatch, *, is_pulled: bool
 ) -> None:
-    """Else a power failure leaves it with empty files."""
-    flushed = []
+    """Else a power failure leaves them with empty files."""
+    flushed, has_begun, may_end = [], threading.Event(), threading.Event()
 
-    async def flush(folder: str) -> None:
-        await asyncio.sleep(seconds)
+    def flush(folder: str) -> None:
         flushed.append(folder)
+        has_begun.set()
+        may_end.wait(60)
 
-    async def arrive() -> float:
-        images, began = Images(Loading({"Type": "layers"})), asyncio.get_running_loop().time()
-        await (images.pull("web:1", "") if is_pulled else images.load(an_archive()))
-        return asyncio.get_running_loop().time() - began
+    async def arrive() -> None:
+        images = Images(Loading({"Type": "layers"}))
+        for _ in range(3):
+            await (images.pull("web:1", "") if is_pulled else images.load(an_archive()))
+            assert has_begun.wait(60)
 
-    monkeypatch.setattr("agent.runtime.containers.images.flush", flush)
+    monkeypatch.setattr("agent.runtime.containers.image_flushes.flush", flush)
     monkeypatch.setattr(Pulls, "pull", lambda *_: asyncio.sleep(0))
+    before = set(threading.enumerate())
 
-    expected = (3, ["/nowhere/docker"]) if seconds == 3 else (FLUSH_SECONDS_MAX, [])
-    assert (run(arrive()), flushed) == expected
+    run(arrive())
+    assert flushed == ["/nowhere/docker"]
+    may_end.set()
+    for thread in set(threading.enumerate()) - before:
+        thread.join(60)
+
+    assert flushed == ["/nowhere/docker"] * 2, "one more for all that came meanwhile"
 
 
 def test_an_image_that_the_containerd_store_has_pulled_by_digest_is_removed() -> None:

@@ -48,7 +48,10 @@ class Beside(Left):
     async def read(self, call: Callable[..., Any], *given: Any, **options: Any) -> Any:
         if call.__name__ == "containers":
             states = options["filters"]["status"] if options.get("all") else ["running"]
-            return [one for one in self.containers if one.get("ListedAs", "running") in states]
+            listed = (one | {"State": one.get("ListedAs", "running")} for one in self.containers)
+            return [one for one in listed if one["State"] in states]
+        if call.__name__ == "inspect_container" and "Fails" in self.containers[0]:
+            raise self.containers[0]["Fails"]
         if call.__name__ == "inspect_volume" and given != ("shop_data",):
             raise docker.errors.NotFound("no such volume")
         return self.answers.get(call.__name__) or await super().read(call)
@@ -100,6 +103,13 @@ def test_two_of_one_program_do_not_write_to_one_folder(mount: Mount) -> None:
     assert not refused(mount, data="/other"), "files that programs may share"
     assert not refused(replace(mount, read_only=True))
     assert not refused(a_volume()), "nobody else has a volume of the app"
+
+
+def test_a_damaged_container_that_has_never_started_does_not_keep_the_database_down() -> None:
+    damaged, slow = RuntimeFailure("no such file"), RuntimeFailure("no answer", temporary=True)
+    assert not refused(NAMED, ListedAs="created", Fails=damaged)
+    assert refused(NAMED, ListedAs="created", Fails=slow) == "no answer"
+    assert refused(NAMED, Fails=damaged) == "for good: no such file"
 
 
 def test_another_program_of_the_image_does_not_keep_the_database_down() -> None:

@@ -15,9 +15,9 @@ import docker.errors
 
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.engine import ARCHIVE_SECONDS_MAX, Engine, closing, refusal
-from agent.runtime.containers.file_commands import flush
 from agent.runtime.containers.host_config import exposed_ports
 from agent.runtime.containers.image_config import ImageConfigs, lacks_content
+from agent.runtime.containers.image_flushes import ImageFlushes
 from agent.runtime.containers.image_folder import image_folder
 from agent.runtime.containers.image_health import healthcheck_of
 from agent.runtime.containers.image_tags import NEXT, ImageTags, base_name, protects
@@ -36,7 +36,6 @@ from orb.images import (
     short,
     with_tag,
 )
-from orb.logs import Logger
 from orb.spec import DEFAULT_ENVIRONMENT, ContainerSpec, Healthcheck, TaskSpec
 from orb.validate.container import plain_target
 
@@ -53,10 +52,6 @@ WITHOUT_LAYERS: Final = (
     "the sender's Docker Engine has exported it without layers; use a registry, or build it with "
     "buildx"
 )
-FLUSH_SECONDS_MAX: Final = 20.0
-"""After this time a new image counts as arrived, while the kernel goes on writing it."""
-
-log = Logger("images")
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,6 +88,7 @@ class Images:
         self._configs = ImageConfigs(engine)
         self._logins = Logins()
         self._pulls = Pulls(engine, self._logins)
+        self._flushes = ImageFlushes(self.folders)
 
     async def have(
         self, spec: TaskSpec, environment: str = DEFAULT_ENVIRONMENT, service: str = ""
@@ -231,17 +227,8 @@ class Images:
             if lacks_content(await self._inspect_named(identity) or {}):
                 await self.remove(identity, "")
                 raise RuntimeFailure(WITHOUT_LAYERS)
-        await self._flush()
+        await self._flushes.begin()
         return loaded
-
-    async def _flush(self) -> None:
-        """The engine does not write new layers to the disk. After a power failure it would list the
-        image with empty files, and neither a pull nor a load would replace them."""
-        try:
-            async with asyncio.timeout(FLUSH_SECONDS_MAX):
-                await flush((await self.folders())[0])
-        except (OSError, RuntimeFailure) as error:  # as with a remote engine, or without root
-            log.debug("a new image is not yet on the disk", why=str(error) or "that takes too long")
 
     async def tag(self, identity: str, image: str) -> None:
         """Make the name refer to this image. Raises RuntimeFailure."""
@@ -350,7 +337,7 @@ class Images:
     async def pull(self, image: str, platform: str, login: Login | None = None) -> None:
         """Pull the image. Raises RuntimeFailure."""
         await self._pulls.pull(image, platform, login)
-        await self._flush()
+        await self._flushes.begin()
 
     async def close(self) -> None:
         """Give up the pulls that are under way."""

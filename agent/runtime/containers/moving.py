@@ -7,7 +7,6 @@ from hashlib import sha256
 from pathlib import Path
 
 from agent.runtime.base import RuntimeFailure
-from agent.runtime.containers.file_commands import flush, run
 from agent.runtime.containers.volume_folders import look_at
 from agent.runtime.strict_paths import exists, is_dir
 
@@ -45,10 +44,27 @@ async def _copy(data: Path, folder: Path) -> None:
     partial = folder.with_name(f"{sha256(folder.name.encode()).hexdigest()}.partial")
     await asyncio.to_thread(shutil.rmtree, partial, ignore_errors=True)
     try:
-        await run("cp", "-a", "--", str(data), str(partial))
-        await flush(partial)
+        await _run("cp", "-a", "--", str(data), str(partial))
+        await _run("sync", "-f", str(partial))
         partial.rename(folder)
-        await flush(folder)
+        await _run("sync", "-f", str(folder))
     except OSError as error:
         await asyncio.to_thread(shutil.rmtree, partial, ignore_errors=True)
         raise RuntimeFailure(f"cannot copy {data} to {folder}: {error}", temporary=True) from error
+
+
+async def _run(*command: str) -> None:
+    """Raises OSError with the end of its message if the program fails."""
+    process = await asyncio.create_subprocess_exec(
+        *command,
+        stdin=asyncio.subprocess.DEVNULL,
+        stdout=asyncio.subprocess.DEVNULL,
+        stderr=asyncio.subprocess.PIPE,
+    )
+    try:
+        _, said = await process.communicate()
+    finally:
+        if process.returncode is None:
+            process.kill()
+    if process.returncode:
+        raise OSError(said.decode(errors="replace").strip()[-200:])

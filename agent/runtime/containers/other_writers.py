@@ -69,13 +69,24 @@ class OtherWriters:
                 if not (mount and theirs.get("RW") and await self._is_one_place(theirs, mount)):
                     continue
                 with contextlib.suppress(docker.errors.NotFound):  # it has just been removed
-                    other = await self._engine.read(api.inspect_container, listed["Id"])
-                    if not other["State"]["Running"]:
-                        continue  # on a full disk, only an inspection tells
+                    if not (other := await self._if_running(listed)):
+                        continue
                     is_same = subpath_of(other, mount.target) == normal(mount.subpath)
                     is_data = mount.target in declared or _may_be_data(other, mount, assignment)
                     if is_same and is_data and await self._runs_the_same(other, assignment):
                         raise _refusal(other, theirs.get("Name") or normal(theirs["Source"]))
+
+    async def _if_running(self, listed: Container) -> Container | None:
+        """Its inspection if it runs: on a full disk, the list does not tell. A damaged one that has
+        never started must not keep a database down."""
+        api = await self._engine.connect()
+        try:
+            found: Container = await self._engine.read(api.inspect_container, listed["Id"])
+        except RuntimeFailure as failure:
+            if failure.temporary or listed["State"] != "created":
+                raise
+            return None
+        return found if found["State"]["Running"] else None
 
     async def _is_file(self, mount: Mount) -> bool:
         """Whether it binds a single file, such as one with settings."""
