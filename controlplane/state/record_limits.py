@@ -6,10 +6,13 @@ and they must not push out those of the apps that exist.
 
 from collections import Counter
 from collections.abc import Callable, Hashable, Sequence
+from dataclasses import replace
 from typing import Final, TypeVar
 
+from controlplane.state import indexes
 from controlplane.state.left_data import FOLDERS
 from controlplane.state.tables import State
+from orb.ids import AppKey
 
 T = TypeVar("T")
 
@@ -28,6 +31,16 @@ def newest_left(state: State, records: Sequence[str]) -> tuple[str, ...]:
         return is_name, is_of_existing_app(state, record)
 
     return newest(records, LEFT_MAX, kind_of)
+
+
+def renew_uses(state: State, app: AppKey) -> None:
+    """Make the uses of an app that is deleted the newest of their nodes. If it has run for long,
+    they would be the first to go, although it may be applied again at once."""
+    start = f"{app.environment}.{app.app}."
+    names = {name for key, (name, _) in state.used_on.items() if key.startswith(start)}
+    for node in map(state.nodes.__getitem__, sorted(names)):
+        used = sorted(node.used, key=lambda use: use.key.startswith(start))
+        indexes.put_node(state, replace(node, used=tuple(used)))
 
 
 def newest(records: Sequence[T], limit: int, kind_of: Callable[[T], Hashable]) -> tuple[T, ...]:

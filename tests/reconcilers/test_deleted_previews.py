@@ -1,11 +1,12 @@
 """The records that deleted apps leave on nodes do not push out those of an app that exists."""
 
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
 from controlplane.state import last_uses, record_limits
-from controlplane.state.commands import ApplyApp, DeleteApp
+from controlplane.state.commands import ApplyApp, DeleteApp, RemoveNode
 from orb.ids import AppKey, NodeName
 from tests.factories import a_service_spec, a_volume, an_app_spec
 from tests.reconcilers.test_data_of_other_apps import TAKER, apply
@@ -16,6 +17,7 @@ from tests.reconcilers.test_several_folders import release, web
 from tests.reconcilers.test_shared_folders import DATA
 from tests.reconcilers.test_taken_room import sized
 from tests.reconcilers.test_volume_histories import with_x_on_n2
+from tests.reconcilers.unnamed_volumes import WithVolumes
 from tests.reconcilers.volume_histories import Version
 
 LIMIT = 8
@@ -29,12 +31,12 @@ def low_limits(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(last_uses, "USES_MAX", LIMIT)
 
 
-def previews(toy: Real, *nodes: str) -> None:
+def previews(toy: Real, *nodes: str, count: int = LIMIT // VOLUMES + 2) -> None:
     """Create and delete apps with more volumes than a node has records."""
     behaviour, toy.behaviour = toy.behaviour, lambda _: None
     mounts = tuple(a_volume(f"v{number}", f"/v{number}") for number in range(VOLUMES))
     services = [replace(on(node, a_service_spec(mounts=mounts)), replicas=1) for node in nodes]
-    for number in range(LIMIT // VOLUMES + 2):
+    for number in range(count):
         keys = [AppKey(f"pr-{number}-{node}", "shop") for node in nodes]
         for key, service in zip(keys, services, strict=True):
             toy.do(ApplyApp(environment=key.environment, spec=an_app_spec(service)))
@@ -61,6 +63,27 @@ def test_a_service_takes_over_the_volume_of_one_that_was_removed_before_them() -
     previews(disks.cluster, "n1", "n2")
     disks.release(40, db=Version("x"))
     assert (disks.cluster.where("db/1"), disks.empty_starts) == (["n2"], [])
+
+
+def test_an_app_that_has_run_beside_them_keeps_its_volumes_after_down(tmp_path: Path) -> None:
+    def replicas() -> dict[str, str]:
+        return {one.node: one.replica.name for one in toy.state.tasks.values() if one.wanted}
+
+    toy, db = WithVolumes(tmp_path), {"image": "volume:1", "deploy": {"mode": "global"}}
+    toy.deploy(db=db | {"restart": "always"})
+    toy.silent = ["n1"]
+    toy.run(60, 5_000)
+    toy.do(RemoveNode(node="n1"))
+    toy.wait()
+    before = replicas()
+    previews(toy, "n2", "n3")
+    toy.do(DeleteApp(app=AppKey("default", "shop")))
+    toy.wait()
+    previews(toy, "n2", "n3", count=1)
+
+    toy.deploy(db=db | {"restart": "always"})
+
+    assert replicas() == before == {"n2": "db/2", "n3": "db/3"}
 
 
 @pytest.mark.parametrize("loaded", ["n1", "n2", "n3"])
