@@ -21,6 +21,7 @@ FOLDERS: Final = (
     "former-folders",
     "images",
     "mesh",
+    "partial-copies",
     "processes",
     "proxy",
     "sent-signals",

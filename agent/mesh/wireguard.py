@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv6Address
@@ -13,6 +14,7 @@ from agent.mesh.plan import Peer, Plan
 from agent.mesh.port import taking
 from agent.mesh.state import HANDSHAKE_SECONDS_MAX
 
+_KEY: Final = re.compile(r"[A-Za-z0-9+/]{43}=")
 PROGRAM: Final = "wireguard-go"
 KEY_FILE: Final = "key"
 KEEPALIVE_SECONDS: Final = 25
@@ -52,10 +54,10 @@ class Device:
 
 async def own_key(folder: Path, commands: Commands) -> str:
     """The public key of this machine. The private key is generated once, in a file that only root
-    reads."""
+    reads, and again if that is damaged."""
     path = folder / KEY_FILE
     with contextlib.suppress(OSError):
-        if text := path.read_text().strip():
+        if _KEY.fullmatch(text := path.read_text(errors="replace").strip()):
             return await _public(text, commands)
     private = (await commands.run("wg", "genkey")).strip()
     public = await _public(private, commands)

@@ -530,6 +530,19 @@ def test_a_task_whose_files_a_power_failure_has_emptied_has_ended(
     with_runtime(tmp_path, story)
 
 
+def test_a_check_says_that_the_files_of_a_running_task_are_damaged(tmp_path: Path) -> None:
+    async def story(runtime: ProcessRuntime) -> None:
+        await runtime.start(shell("echo up; sleep 300", ports=(Port(target=80),)))
+        await waits_for("up", runtime)
+        (tmp_path / "tasks" / "1" / "task.json").write_bytes(b"")
+        assert await runtime.probe(TASK, ("TCP", "80"), Millis(500)) == (
+            False,
+            "its files on the node are damaged or gone: restart the service",
+        )
+
+    with_runtime(tmp_path, story)
+
+
 def test_another_node_may_have_room_for_the_folder_of_a_task(tmp_path: Path) -> None:
     folder = tmp_path / "tasks" / "1"
     folder.mkdir(parents=True)

@@ -102,6 +102,6 @@ def certificate_list_in(text: str) -> str:
 
 
 def shown_by(text: str) -> Mapping[str, str]:
-    """The digest of the certificate of each host in a list."""
-    words = [line.split() for line in text.splitlines()]
+    """The digest of the certificate of each host in a list, which may be damaged."""
+    words = [each for line in text.splitlines() if len(each := line.split()) > 1]
     return {host: path.rpartition("/")[2].removesuffix(".pem") for path, host, *_ in words}

@@ -103,7 +103,7 @@ class HaproxyProcess:
     def read(self, name: str) -> str:
         """The content of such a file; empty: it does not exist."""
         with contextlib.suppress(OSError):
-            return (self.folder / name).read_text()
+            return (self.folder / name).read_text(errors="replace")
         return ""
 
     def is_good(self, text: str) -> None:
@@ -118,7 +118,7 @@ class HaproxyProcess:
     def good(self) -> str:
         """The last configuration that worked; empty: none."""
         with contextlib.suppress(OSError):
-            return (self.folder / GOOD_FILE).read_text()
+            return (self.folder / GOOD_FILE).read_text(errors="replace")
         return ""
 
     async def start(self) -> Processes:

@@ -350,7 +350,9 @@ class ProcessRuntime:
 
     async def _connect(self, task: TaskId, port: int, seconds: float) -> tuple[bool, str]:
         plan = self._folder(task).plan()
-        ports = [bound for bound in plan.ports if bound.protocol == "tcp"] if plan else []
+        if plan is None:
+            return False, "its files on the node are damaged or gone: restart the service"
+        ports = [bound for bound in plan.ports if bound.protocol == "tcp"]
         bound = next((bound for bound in ports if bound.container == port), None)
         if bound is None:
             return False, f"port {port} is none of its ports"
