@@ -25,8 +25,7 @@ NOT_HERE: Final = (
     "returned to a snapshot"
 )
 BEFORE_A_COPY: Final = (
-    "It starts as soon as that exists: copy data under another name and rename it afterwards, or "
-    "scale the service to 0 meanwhile"
+    "It starts as soon as that exists: copy data under another name, then rename it"
 )
 _NAMES: Final = msgspec.json.Decoder(list[str])
 

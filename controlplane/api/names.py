@@ -7,7 +7,8 @@ from typing import Final, NamedTuple
 
 from controlplane.api.look import Look
 from controlplane.api.replicas import main_task, message_of, number_of, state_word
-from controlplane.state.tables import State, Task
+from controlplane.state.former_revisions import data_of, is_off
+from controlplane.state.tables import Service, State, Task
 from orb.errors import Conflict, InvalidInput, NotFound
 from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey
 from orb.lifecycle import TaskState
@@ -206,11 +207,23 @@ def running(look: Look, asked: Asked) -> Task:
         raise Conflict(f"{asked.name} has no task", remedy="`orbctl get services` shows why")
     owner = look.state.services.get(first.replica.owner)
     if owner is not None and not (owner.spec.replicas or owner.spec.is_global):
-        name = f"{owner.key.app}.{owner.key.service}"
-        raise Conflict(f"{name} has no replica now", remedy=f"`orbctl scale {name}=1` starts one")
+        raise _without_replicas(look.state, owner)
     why = message_of(look, first)
     raise Conflict(
         f"{first.replica.name} is not running: it is {state_word(first)}"
         f"{f', {why}' if why else ''}",
         remedy=f"`orbctl describe {first.replica.app}.{first.replica.name}` has the details",
     )
+
+
+def _without_replicas(state: State, service: Service) -> Conflict:
+    """The refusal for a service that is scaled to 0. Another one may have taken over its data."""
+    app, data = service.key.owner, set(data_of(service.spec.task))
+    specs = (state.services[ServiceKey(*app, one)].spec for one in state.services_of_app[app])
+    users = [one.name for one in specs if not is_off(one) and data.intersection(data_of(one.task))]
+    others = sorted(set(users) - {service.key.service})
+    name = f"{app.app}.{service.key.service}"
+    remedy = f"`orbctl scale {name}=1` starts one"
+    if others:
+        remedy = f"{others[0]} has its data now: start {name} only if both may write there at once"
+    return Conflict(f"{name} has no replica now", remedy=remedy)

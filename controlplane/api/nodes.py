@@ -308,18 +308,19 @@ def _way_out(look: Look, node: Node, bound: Sequence[ReplicaKey]) -> str:
             " replicas on other nodes. For a repair, do not scale: replicas restart with the"
             f" node. Afterwards run `orbctl uncordon {node.name}`"
         )
-    if counts:
-        which = "the other services" if spread else "them"
-        told += (
-            f". {_scaling(look, dict.fromkeys(counts, 0))} stops {which} for the time of the"
-            f" repair; afterwards `orbctl uncordon {node.name}` and {_scaling(look, counts)} start"
-            " them with their data"
-        )
     if automatic := [f"{key.app}.{key.service}" for key in specs if key not in counts]:
         told += (
             f". Autoscaling keeps {listed(automatic)} running: for the time of the repair, apply"
             f" the manifest {TURNED_OFF}; afterwards `orbctl uncordon {node.name}`, and apply it"
             " as it was"
+        )
+    if counts:  # last, because an apply would start them again
+        which = "the other services" if spread or automatic else "them"
+        then = "After the first apply, " if automatic else ""
+        told += (
+            f". {then}{_scaling(look, dict.fromkeys(counts, 0))} stops {which} for the time of the"
+            f" repair; afterwards `orbctl uncordon {node.name}` and {_scaling(look, counts)} start"
+            " them with their data"
         )
     return told
 

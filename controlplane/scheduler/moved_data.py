@@ -17,7 +17,6 @@ from controlplane.state.newer_copies import SINCE_COPY_MS, recovered_at
 from controlplane.state.tables import Release, State, Task
 from orb.ids import AppKey, Millis, NodeName
 from orb.lifecycle import TaskState
-from orb.spec import DEFAULT_ENVIRONMENT
 from orb.volumes import is_nameless
 
 REPORTS_MS: Final = Millis(60_000)
@@ -63,8 +62,7 @@ class MovedData:
         state, key, at = self._state, task.replica, self._recovered_at
         if lost.created_at > at or lost.since - at > SINCE_COPY_MS or self._is_restart(task):
             return ""
-        where = "" if key.environment == DEFAULT_ENVIRONMENT else f" -e {key.environment}"
-        restart = f"`orbctl rollout restart{where} {key.app}/{key.service}`"
+        restart = f"`orbctl rollout restart -e {key.environment} {key.app}/{key.service}`"
         otherwise = f"To go on with the data on {lost.node}, run {restart}"
         for volume, node in self._unapplied(task):
             return (

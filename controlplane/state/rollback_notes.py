@@ -13,6 +13,7 @@ from controlplane.state.upgraded_databases import upgraded_in
 from orb.data_folders import exchanged_storage
 from orb.ids import AppKey, ServiceKey
 from orb.lifecycle import ReleaseStatus
+from orb.second_writers import doubled_databases
 from orb.spec import AppSpec
 
 NOTES_RULES: Final = 3
@@ -102,6 +103,18 @@ def warnings_of_scale(state: State, before: Release, scaled: AppSpec) -> Iterato
     if state.rules >= NOTES_RULES:
         early = [*_of_unfinished_release(state, before, scaled)]
         yield from early or _of_failed_successors(state, before, scaled)
+        yield from _of_doubled_databases(before.spec, scaled)
+
+
+def _of_doubled_databases(before: AppSpec, scaled: AppSpec) -> Iterator[str]:
+    """As `apply` does, if a database starts on the data of one that has replaced it."""
+    known = {(one.coming.name, one.staying.name) for one in doubled_databases(before)}
+    for second, first, data in doubled_databases(scaled):
+        if (second.name, first.name) not in known:
+            yield (
+                f"warning: {first.name} and {second.name} run the same program on {data}: two "
+                "database servers can destroy its data. Scale one of them to 0"
+            )
 
 
 def _of_failed_successors(state: State, before: Release, scaled: AppSpec) -> Iterator[str]:

@@ -9,9 +9,9 @@ from controlplane.api.checks import check_volumes
 from controlplane.api.drained_returns import notes_on_drained_returns
 from controlplane.api.look import Filter
 from controlplane.api.names import Asked, running
-from controlplane.state.commands import ApplyApp
+from controlplane.state.commands import ApplyApp, ScaleService
 from orb.errors import Conflict
-from orb.ids import AppKey
+from orb.ids import AppKey, ServiceKey
 from orb.lifecycle import Availability
 from orb.spec import Mount, MountKind, ServiceSpec, VolumeSpec
 from tests.api.looks import a_look
@@ -112,6 +112,23 @@ def test_exec_says_that_it_has_no_replica() -> None:
         running(a_look(toy.state), Asked("default", "db"))
     said = (caught.value.message, caught.value.remedy)
     assert said == ("shop.db has no replica now", "`orbctl scale shop.db=1` starts one")
+
+
+def test_exec_and_scale_warn_if_another_database_has_taken_over_its_data() -> None:
+    toy = after(db(NAMED))
+    toy.apply_app(db(NAMED, replicas=0), replace(db(NAMED), name="new"))
+    toy.run(60, step_ms=2_000)
+    with pytest.raises(Conflict) as caught:
+        running(a_look(toy.state), Asked("default", "db"))
+
+    def warnings(count: int) -> list[str]:
+        answer = toy.do(ScaleService(service=ServiceKey(*SHOP, "db"), replicas=count))
+        return [line for line in answer.details if "same program" in line]
+
+    remedy = "new has its data now: start shop.db only if both may write there at once"
+    warning = "warning: db and new run the same program on pgdata: two database servers can destroy"
+    assert caught.value.remedy == remedy
+    assert (warnings(1), warnings(2)) == ([f"{warning} its data. Scale one of them to 0"], [])
 
 
 @pytest.mark.parametrize("is_full", [False, True])

@@ -485,6 +485,23 @@ def test_a_drain_does_not_advise_to_stop_replicas_on_other_nodes(
     )
 
 
+def test_a_drain_advises_the_apply_first_because_it_would_undo_a_scale() -> None:
+    web = a_service_spec("web", replicas=1, mounts=(a_volume("files"),))
+    state = a_state_with(
+        a_service("db", spec=a_service_spec("db", replicas=1, mounts=(a_volume(),))),
+        a_service("web", spec=replace(web, autoscale=Autoscale(most=3))),
+        a_task(1, "db/1", node="n1"),
+        a_task(2, "web/1", node="n1"),
+        a_node("n1", availability=Availability.DRAINING),
+    )
+    ((said,),) = (node.obstacles for node in nodes(a_look(state), ALL))
+    assert said.partition("and apply it as it was. ")[2] == (
+        "After the first apply, `orbctl scale shop.db=0` stops the other services for the time of"
+        " the repair; afterwards `orbctl uncordon n1` and `orbctl scale shop.db=1` start them with"
+        " their data"
+    )
+
+
 def test_a_drain_does_not_advise_scale_for_a_service_that_autoscales() -> None:
     database = a_service_spec("db", replicas=1, mounts=(a_volume(),))
     state = a_state_with(

@@ -56,7 +56,7 @@ def test_it_goes_on_if_the_volume_is_that_of_another_service(moved: Restored) ->
 def test_a_restart_ends_the_wait_but_no_other_release_does(moved: Restored) -> None:
     moved.apply_app(using("data", image="app:v2"))
     moved.run(1_800, step_ms=60_000)
-    assert "`orbctl rollout restart shop/db`" in moved.why()
+    assert "`orbctl rollout restart -e default shop/db`" in moved.why()
 
     moved.do(RestartServices(app=AppKey("default", "shop"), services=("db",)))
     moved.wait()

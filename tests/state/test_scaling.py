@@ -172,3 +172,13 @@ def test_scaling_by_hand_sets_the_number_from_which_autoscaling_goes_on() -> Non
             "web: replicas 10 -> 5, and autoscaling goes on from there",
         ),
     )
+
+
+def test_a_scale_to_0_says_that_autoscaling_starts_the_service_again() -> None:
+    state, (web,) = State(), scaling().services
+    declare(state, an_app_spec(replace(web, autoscale=replace(web.autoscale, least=0))))
+
+    assert do(state, ScaleService(service=WEB, replicas=0)).details[-1] == (
+        "warning: a request or other load starts web again, unless you apply it with "
+        "`replicas: 0` and without `x-orb.autoscale`"
+    )
