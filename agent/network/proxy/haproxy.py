@@ -74,7 +74,7 @@ class Haproxy:
         self.why_down = ""
         """Why it has ended and could not be started again; empty while it runs."""
         self.overloads = tuple[Trouble, ...]()
-        self._process = HaproxyProcess(folder)
+        self._process = HaproxyProcess(folder, memory=certificates)
         self._clock = clock
         self._lock = asyncio.Lock()
         self._layout: Layout | None = None
@@ -372,7 +372,7 @@ class Haproxy:
 
     async def _look_again(self) -> None:
         """Compare its state with the desired one."""
-        self._process.trim_log()
+        self._process.messages.trim()
         async with self._lock:
             self._workers.clear()
             if self._process.is_outdated():

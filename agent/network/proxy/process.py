@@ -14,7 +14,7 @@ import signal
 import subprocess
 from collections.abc import Mapping
 from pathlib import Path
-from typing import IO, Final
+from typing import Final
 
 from agent.network.addresses import Holder
 from agent.network.base import ProxyFailure
@@ -22,6 +22,7 @@ from agent.network.layout import Place
 from agent.network.proxy import former_workers as former
 from agent.network.proxy.held_sockets import GIVEN, HeldSockets
 from agent.network.proxy.lists import LISTS
+from agent.network.proxy.own_messages import OwnMessages
 from agent.network.proxy.socket import MasterSocket, Processes
 from agent.runtime.programs import kill_program
 
@@ -30,7 +31,6 @@ GOOD_FILE: Final = "haproxy.good.cfg"
 """The last configuration that is known to work."""
 CANDIDATE_FILE: Final = "haproxy.next.cfg"
 FOLDER_MODE: Final = 0o711
-LOG_FILE: Final = "haproxy.log"
 PID_FILE: Final = "haproxy.pid"
 SOCKET: Final = "master.sock"
 SPARE_FILES: Final = tuple(f"spare-{number}" for number in range(6))
@@ -44,8 +44,6 @@ START_SECONDS: Final = 60.0
 LOOK_SECONDS: Final = 0.02
 ENDING_LOOKS: Final = 25
 """Checks until a worker has ended: it closes its socket shortly before."""
-LOG_BYTES_MAX: Final = 1024 * 1024
-"""HAProxy's own log file is truncated beyond this size."""
 CONNECTIONS_MAX: Final = 20_000
 _FOLLOWS: Final = re.compile("fatal|failed to start their listeners", re.IGNORECASE)
 """Errors that only follow from others."""
@@ -53,9 +51,10 @@ PATHS: Final = "/usr/local/sbin:/usr/sbin:/sbin:/usr/local/bin:/usr/bin:/bin"
 
 
 class HaproxyProcess:
-    """An HAProxy whose files are in *folder*, which is created."""
+    """An HAProxy whose files are in *folder*, which is created. Its messages are in *memory*."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, memory: str = "") -> None:
+        self.messages = OwnMessages(folder, memory)
         self.folder = folder
         self.socket = MasterSocket(folder / SOCKET)
         self.held = HeldSockets(folder)
@@ -93,8 +92,9 @@ class HaproxyProcess:
         write(self.folder / FILE, text)
         with contextlib.suppress(OSError):
             # Its workers run without privileges and reach each other through sockets in this
-            # folder.
-            self.folder.chmod(FOLDER_MODE)
+            # folder. Only a change may write: the agent would wait for a disk that hangs.
+            if self.folder.stat().st_mode & 0o7777 != FOLDER_MODE:
+                self.folder.chmod(FOLDER_MODE)
 
     def put(self, name: str, text: str) -> None:
         """Write a file that the configuration refers to."""
@@ -144,12 +144,13 @@ class HaproxyProcess:
     def _reserve_inodes(self) -> None:
         with contextlib.suppress(OSError):
             for name in SPARE_FILES:
-                (self.folder / name).touch(mode=0o600)
+                if not (self.folder / name).exists():
+                    (self.folder / name).touch(mode=0o600)
 
     async def _start(self, *more: str) -> Processes:
         place = f"unix@{SOCKET},mode,600,level,admin"
         command = [self.program, "-W", "-S", place, "-f", FILE, *more]
-        with self._log_file() as log:
+        with self.messages.open() as log:
             try:
                 self._child = subprocess.Popen(  # noqa: ASYNC220, S603 - the loop's would end it with the agent; all words are ours
                     command,
@@ -164,13 +165,6 @@ class HaproxyProcess:
         with contextlib.suppress(ProxyFailure):  # its socket also shows the process
             write(self.folder / PID_FILE, str(self._child.pid))
         return await self._until_started(self._child)
-
-    def _log_file(self) -> IO[bytes]:
-        """The log for HAProxy's own messages. A full disk must not keep it from starting."""
-        try:
-            return (self.folder / LOG_FILE).open("ab")
-        except OSError:
-            return Path(os.devnull).open("wb")
 
     async def _until_started(self, child: "subprocess.Popen[bytes]") -> Processes:
         try:
@@ -278,18 +272,9 @@ class HaproxyProcess:
     def last_alert(self) -> str:
         """The last error message in its log."""
         try:
-            with (self.folder / LOG_FILE).open("rb") as log:
-                log.seek(max(0, log.seek(0, os.SEEK_END) - 16_384))
-                return _first_alert(log.read().decode(errors="replace"), last=True)
+            return _first_alert(self.messages.end(), last=True)
         except OSError as error:
             return str(error)
-
-    def trim_log(self) -> None:
-        """Truncate the log if it is too large; HAProxy appends to it."""
-        path = self.folder / LOG_FILE
-        with contextlib.suppress(OSError):
-            if path.stat().st_size > LOG_BYTES_MAX:
-                os.truncate(path, 0)
 
     def _is_ours(self, process: int) -> bool:
         """Whether a process is an HAProxy in our folder: PIDs are reused."""

@@ -1,6 +1,7 @@
 """Sends commands to a running HAProxy over its master socket, and parses the answers."""
 
 import asyncio
+import errno
 import os
 import re
 import socket
@@ -83,12 +84,13 @@ class MasterSocket:
         return read_processes(answer)
 
     async def answers(self) -> bool:
-        """Whether the worker that accepts connections answers."""
+        """Whether the worker that accepts connections answers, or cannot be asked."""
         try:
             commands = [f"@!{pid} show version" for pid in (await self.processes()).workers]
             return bool(await self.ask(commands))
-        except ProxyFailure:
-            return False
+        except ProxyFailure as failure:
+            cause = failure.__cause__  # the agent's own lack of files says nothing about HAProxy
+            return isinstance(cause, OSError) and cause.errno in {errno.EMFILE, errno.ENFILE}
 
     async def reload(self) -> None:
         """Reload the configuration; old versions close the connection at once, without an answer.

@@ -73,7 +73,7 @@ class Bench:
 
     @property
     def process(self) -> HaproxyProcess:
-        return HaproxyProcess(self.folder)
+        return HaproxyProcess(self.folder, str(self.folder / "keys"))
 
 
 async def has_clients(process: HaproxyProcess, count: int) -> None:
