@@ -6,19 +6,17 @@ long the collector is away. Lines that the runtime has rotated away by then are 
 
 import asyncio
 import json
-import os
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from threading import Lock
-from typing import IO, Final, NamedTuple
+from typing import Final
 
+from agent.log_tail import START, Place, Tail
 from agent.runtime.base import LogFile, Runtime, RuntimeFailure
-from agent.runtime.log_rotation import open_after, open_at
-from agent.runtime.log_search import File, parsed
 from orb.clock import Clock
 from orb.errors import InvalidInput, Unavailable
-from orb.ids import Millis, NodeName, ReplicaKey, TaskId
+from orb.ids import NodeName, ReplicaKey, TaskId
 from orb.logs import Logger
 from orb.otlp import Attributes, Collector, Exhausted, Failed, TooSlow, Written, connect
 
@@ -38,7 +36,8 @@ LINES_MAX: Final = 10_000
 FIND_AGAIN_S: Final = (2.0, 60.0)
 """The first wait before the file of a task is looked up again; it grows."""
 TOLD_MAX: Final = 100
-"""Distinct errors that are logged; further ones are not."""
+"""Distinct errors that are logged within TOLD_FOR_S; further ones are not."""
+TOLD_FOR_S: Final = 86_400.0
 FILE: Final = "forwarded.json"
 SKIPPED: Final = "the collector keeps refusing some output of tasks: it is skipped"
 ROTATED: Final = "some output of a task may be lost: its log files were rotated before it was sent"
@@ -49,102 +48,6 @@ Tasks = Callable[[], Mapping[TaskId, ReplicaKey]]
 _Message = Sequence[tuple[Attributes, Sequence[Written]]]
 
 log = Logger("forwarding")
-
-READ_BYTES: Final = 256 * 1024
-"""Bytes per read; a longer line is cut there."""
-CUT: Final = b" [cut: the line is longer than 256 KiB]"
-
-
-class Place(NamedTuple):
-    """The position up to which a task's output was read."""
-
-    file: int
-    """The inode of the file, which identifies it after a rename."""
-    offset: int
-
-
-class Tail:
-    """Reads the output of one task. The file stays open, so no line is lost when it is rotated or
-    deleted. All methods may raise OSError."""
-
-    def __init__(self, file: LogFile, place: Place | None) -> None:
-        """Continue at *place*; None: start at the end."""
-        self._path = Path(file.path)
-        self._kind = File(task=file.task, path=file.path, is_json=file.is_json)
-        self._open: IO[bytes] | None = None
-        self.has_gap = False
-        """Whether files may have been deleted before they were read."""
-        self._inode, self._offset = START if place is None else place
-        if place is None and self._path.exists():
-            now = self._path.stat()
-            self._inode, self._offset = now.st_ino, now.st_size
-
-    @property
-    def place(self) -> Place:
-        """The current position."""
-        return Place(self._inode, self._offset)
-
-    def read(self) -> list[Written]:
-        """The next lines; empty if there are none now."""
-        if self._open is None:
-            saved = self._inode
-            self._turn(open_at(self._path, saved))
-            self.has_gap |= saved not in {START.file, self._inode}
-        lines = self._some()
-        if not lines and (newer := open_after(self._path, self._open)) is not None:
-            if lines := self._some():  # written just before the file was renamed
-                newer.close()
-                return lines
-            self.has_gap |= self._is_overtaken(newer)
-            self._turn(newer)
-            lines = self._some()
-        return lines
-
-    def close(self) -> None:
-        """Close the file."""
-        if self._open is not None:
-            self._open.close()
-            self._open = None
-
-    def _is_overtaken(self, newer: IO[bytes]) -> bool:
-        """Whether the open file is deleted, and the next one has been rotated too."""
-        is_deleted = self._open is not None and os.fstat(self._open.fileno()).st_nlink == 0
-        return is_deleted and newer.name != str(self._path)
-
-    def _turn(self, file: IO[bytes] | None) -> None:
-        """Switch to that file: at the saved position if it belongs to it, else at the beginning."""
-        self.close()
-        if file is None:
-            return
-        self._open = file
-        inode = os.fstat(file.fileno()).st_ino
-        if inode != self._inode:
-            self._inode, self._offset = inode, 0
-
-    def _some(self) -> list[Written]:
-        if self._open is None:
-            return []
-        if os.fstat(self._open.fileno()).st_size < self._offset:
-            self._offset = 0  # the file was truncated
-        while (block := self._block(self._open)) is not None:
-            found = (parsed(raw, self._kind, 0) for raw in block.split(b"\n"))
-            if lines := [Written(Millis(one.at), one.stream, one.text) for one in found if one]:
-                return lines
-        return []
-
-    def _block(self, file: IO[bytes]) -> bytes | None:
-        """The next whole lines, or the start of a very long one; None at the end of the file. The
-        rest of a line is left out."""
-        file.seek(max(0, self._offset - 1))
-        is_rest = self._offset > 0 and file.read(1) != b"\n"
-        block = file.read(READ_BYTES)
-        if whole := block[: block.rfind(b"\n") + 1]:
-            self._offset += len(whole)
-            return whole.partition(b"\n")[2] if is_rest else whole
-        if len(block) < READ_BYTES:
-            return None
-        self._offset += len(block)
-        return b"" if is_rest else block + CUT
 
 
 @dataclass(slots=True)
@@ -175,7 +78,8 @@ class Forwarding:
         """Tasks that are older than the forwarding: only their new lines are sent."""
         self._find_at: dict[TaskId, tuple[float, float]] = {}
         """When the file of a task is looked up again, and the wait after that."""
-        self._told: set[str] = set()
+        self._told: dict[str, float] = {}
+        """When each error was logged."""
         self._is_waiting = False
         """Whether the log last said that the output waits."""
         self._has_skipped = False
@@ -322,8 +226,10 @@ class Forwarding:
         self._is_waiting = self._has_skipped = False
 
     def _tell_once(self, message: str, why: str) -> None:
+        now = self._clock.monotonic()
+        self._told = {one: at for one, at in self._told.items() if now - at < TOLD_FOR_S}
         if why not in self._told and len(self._told) < TOLD_MAX:
-            self._told.add(why)
+            self._told[why] = now
             log.warning(message, why=why)
 
     def _load(self) -> dict[TaskId, Place] | None:
@@ -383,7 +289,3 @@ def who(replica: ReplicaKey, node: NodeName) -> Attributes:
         "deployment.environment.name": replica.environment,
         "host.name": node,
     }
-
-
-START: Final = Place(0, 0)
-"""The beginning of the oldest file that still exists."""

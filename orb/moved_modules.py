@@ -21,7 +21,7 @@ MOVED: Final = {
     "agent.fitting": "agent.task_reports",
     "agent.forwarding": "",
     "agent.forwarding.forwarding": "agent.log_forwarding",
-    "agent.forwarding.tail": "agent.log_forwarding",
+    "agent.forwarding.tail": "agent.log_tail",
     "agent.hints": "agent.task_reports",
     "agent.image_ledger": "agent.image_cleanup",
     "agent.lasting": "agent.restarts",

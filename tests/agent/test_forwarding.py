@@ -13,16 +13,15 @@ import pytest
 
 from agent.log_forwarding import (
     MESSAGE_BYTES,
-    READ_BYTES,
     REFUSALS_MAX,
     ROTATED,
     SKIPPED,
-    START,
+    TOLD_FOR_S,
+    TOLD_MAX,
     Forwarding,
-    Place,
-    Tail,
     forward_to,
 )
+from agent.log_tail import READ_BYTES, START, Place, Tail
 from agent.runtime.base import LogFile
 from agent.runtime.fake import FakeRuntime
 from orb.clock import SystemClock
@@ -33,6 +32,7 @@ from orb.otlp import Attributes, Exhausted, Failed, Written
 from tests.factories import a_replica_key
 from tests.receiver import Receiver, pairs, receiving
 from tests.serving import until
+from tests.virtual_time import LoopClock, run
 
 WEB, DB = TaskId(1), TaskId(2)
 TASKS = {WEB: a_replica_key("web/1"), DB: a_replica_key("db/1")}
@@ -559,6 +559,40 @@ def test_why_a_collector_refuses_all_output_is_said_once(
 
     forwarded(tmp_path, collector, story)
     assert caplog.messages == ["the collector rejects some output of tasks: it is skipped"]
+
+
+def test_the_limit_of_warnings_holds_for_a_day(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    async def main() -> None:
+        clock, days = LoopClock(), range(2)
+        errors = [InvalidInput(f"{day} {one}") for day in days for one in range(TOLD_MAX + 1)]
+        forwarding = Forwarding(Kept(*errors), FakeRuntime(clock), NodeName("n1"), tmp_path, clock)
+        for _ in days:
+            for _ in range(TOLD_MAX + 1):
+                await forwarding._send([])
+            await clock.sleep(TOLD_FOR_S)
+
+    run(main())
+    assert len(caplog.messages) == 2 * TOLD_MAX
+
+
+def test_a_newer_file_with_the_same_inode_does_not_hide_older_ones(
+    tmp_path: Path, a_tail: Make
+) -> None:
+    path = tmp_path / "output.log"
+    path.write_text(stored("sent"))
+    tail = a_tail(path)
+    tail.read()
+    (tmp_path / "output.log.1").write_text(stored("older"))
+    path.write_text(stored("newer", "newest"))
+
+    again = a_tail(path, tail.place)
+
+    assert (texts([*again.read(), *again.read()]), again.has_gap) == (
+        ["older", "newer", "newest"],
+        True,
+    )
 
 
 def test_the_last_words_of_a_task_that_is_removed_are_sent(tmp_path: Path) -> None:
