@@ -7,7 +7,10 @@ from typing import Final, NamedTuple
 
 from controlplane.api.look import Look
 from controlplane.api.replicas import main_task, message_of, number_of, state_word
+from controlplane.state import last_uses
+from controlplane.state.changed_work import is_server
 from controlplane.state.former_revisions import data_of, is_off
+from controlplane.state.release_tasks import has_completed
 from controlplane.state.tables import Service, State, Task
 from orb.errors import Conflict, InvalidInput, NotFound
 from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey
@@ -217,13 +220,21 @@ def running(look: Look, asked: Asked) -> Task:
 
 
 def _without_replicas(state: State, service: Service) -> Conflict:
-    """The refusal for a service that is scaled to 0. Another one may have taken over its data."""
+    """The refusal for a service that is scaled to 0. Another one may have taken over its data, and
+    finished work would run again."""
     app, data = service.key.owner, set(data_of(service.spec.task))
-    specs = (state.services[ServiceKey(*app, one)].spec for one in state.services_of_app[app])
-    users = [one.name for one in specs if not is_off(one) and data.intersection(data_of(one.task))]
-    others = sorted(set(users) - {service.key.service})
+    others = (state.services[ServiceKey(*app, one)] for one in sorted(state.services_of_app[app]))
+    sharers = (one for one in others if data.intersection(data_of(one.spec.task)))
+    users = (one for one in sharers if not (is_off(one.spec) or has_completed(state, one)))
     name = f"{app.app}.{service.key.service}"
     remedy = f"`orbctl scale {name}=1` starts one"
-    if others:
-        remedy = f"{others[0]} has its data now: start {name} only if both may write there at once"
+    if user := next((one.key.service for one in users if one is not service), ""):
+        remedy = f"{user} has its data now: start {name} only if both may write there at once"
+    elif _has_done_its_work(state, service):
+        remedy += ", and it then does its work again"
     return Conflict(f"{name} has no replica now", remedy=remedy)
+
+
+def _has_done_its_work(state: State, service: Service) -> bool:
+    tasks = (task for one in state.replicas_in(service.key) for task in state.tasks_in(one.key))
+    return not is_server(service.spec) and any(map(last_uses.has_completed, tasks))

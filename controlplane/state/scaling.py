@@ -220,9 +220,9 @@ def by_hand(state: State, stamp: Stamp, app: AppKey, counts: Mapping[str, int]) 
             choice = Choice(at=stamp.now, old=old, author=stamp.author)
             _put(state, stamp, service, count, choice)
             yield f"{name}: replicas {old} -> {count}, and autoscaling goes on from there"
-            if not count:
-                again = f"a request or other load starts {name} again"
-                yield f"warning: {again}, unless you apply it {TURNED_OFF}"
+        if service.spec.autoscale is not None and not count:
+            again = f"a request or other load starts {name} again"
+            yield f"warning: {again}, unless you apply it {TURNED_OFF}"
 
 
 def lacking_sidecars(state: State, app: AppKey, scaled: Iterable[str]) -> Iterator[str]:

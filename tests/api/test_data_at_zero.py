@@ -12,8 +12,9 @@ from controlplane.api.names import Asked, running
 from controlplane.state.commands import ApplyApp, ScaleService
 from orb.errors import Conflict
 from orb.ids import AppKey, ServiceKey
-from orb.lifecycle import Availability
-from orb.spec import Mount, MountKind, ServiceSpec, VolumeSpec
+from orb.lifecycle import Availability, TaskState
+from orb.spec import Mode, Mount, MountKind, ServiceSpec, VolumeSpec
+from orb.work import Report
 from tests.api.looks import a_look
 from tests.factories import a_service_spec, an_app_spec
 from tests.reconcilers.test_database_folders import FILES
@@ -112,6 +113,31 @@ def test_exec_says_that_it_has_no_replica() -> None:
         running(a_look(toy.state), Asked("default", "db"))
     said = (caught.value.message, caught.value.remedy)
     assert said == ("shop.db has no replica now", "`orbctl scale shop.db=1` starts one")
+
+
+def test_exec_tells_finished_work_from_a_second_writer() -> None:
+    def remedy(name: str) -> str:
+        with pytest.raises(Conflict) as caught:
+            running(a_look(toy.state), Asked("default", name))
+        return caught.value.remedy
+
+    toy, seed = after(), replace(db(NAMED), name="seed", mode=Mode.REPLICATED_JOB)
+    toy.apply_app(db(NAMED), seed)
+    toy.run(60, step_ms=2_000)
+    (task,) = (one for one in toy.state.tasks.values() if one.replica.service == "seed")
+    done = Report(task=task.id, state=TaskState.STOPPED, exit_code=0)
+    toy.behaviour = lambda one: done if one.id == task.id else None
+    said = []
+    for name in ("db", "seed"):
+        toy.run(60, step_ms=2_000)
+        toy.do(ScaleService(service=ServiceKey(*SHOP, name), replicas=0))
+        toy.run(60, step_ms=2_000)
+        said.append(remedy(name))
+
+    assert said == [
+        "`orbctl scale shop.db=1` starts one",
+        "`orbctl scale shop.seed=1` starts one, and it then does its work again",
+    ]
 
 
 def test_exec_and_scale_warn_if_another_database_has_taken_over_its_data() -> None:

@@ -178,7 +178,8 @@ def test_a_scale_to_0_says_that_autoscaling_starts_the_service_again() -> None:
     state, (web,) = State(), scaling().services
     declare(state, an_app_spec(replace(web, autoscale=replace(web.autoscale, least=0))))
 
-    assert do(state, ScaleService(service=WEB, replicas=0)).details[-1] == (
-        "warning: a request or other load starts web again, unless you apply it with "
-        "`replicas: 0` and without `x-orb.autoscale`"
-    )
+    for _ in ("while it runs", "while it sleeps"):
+        assert do(state, ScaleService(service=WEB, replicas=0)).details[-1] == (
+            "warning: a request or other load starts web again, unless you apply it with "
+            "`replicas: 0` and without `x-orb.autoscale`"
+        )
