@@ -61,9 +61,10 @@ class Tail:
         return lines
 
     def _resume(self) -> None:
-        """Open the file of the saved position; if that is gone, the oldest."""
+        """Open the file of the saved position. If that is gone, or no line of it was read so that
+        only its inode would tell, open the oldest."""
         saved = self._inode
-        self._turn(open_at(self._path, saved))
+        self._turn(open_at(self._path, saved if self._offset else START.file))
         self.has_gap |= saved not in {START.file, self._inode}
         if saved == self._inode and self._mark not in {START.mark, self._mark_here()}:
             self.has_gap, self._inode, self._mark = True, START.file, START.mark

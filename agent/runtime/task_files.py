@@ -91,7 +91,8 @@ def memory_folder(wanted: str, mounts: str) -> Path | None:
                 remedy="name a folder on a tmpfs, such as /run/orb or /dev/shm/orb",
             )
         return Path(wanted)
-    candidates = map(Path, memory_folders(os.geteuid()))
+    # /run/user/UID exists only during a session of the user, who cannot create it.
+    candidates = (one for one in map(Path, memory_folders(os.geteuid())) if one.parent.is_dir())
     return next((path for path in candidates if is_in_memory(path, mounts)), None)
 
 

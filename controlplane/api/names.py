@@ -2,7 +2,7 @@
 
 import difflib
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
 from controlplane.api.look import Look
@@ -222,17 +222,24 @@ def running(look: Look, asked: Asked) -> Task:
 def _without_replicas(state: State, service: Service) -> Conflict:
     """The refusal for a service that is scaled to 0. Another one may have taken over its data, and
     finished work would run again."""
-    app, data = service.key.owner, set(data_of(service.spec.task))
+    app, data = service.key.owner, _written_by(service)
     others = (state.services[ServiceKey(*app, one)] for one in sorted(state.services_of_app[app]))
-    sharers = (one for one in others if data.intersection(data_of(one.spec.task)))
+    sharers = (one for one in others if data & _written_by(one))
     users = (one for one in sharers if not (is_off(one.spec) or has_completed(state, one)))
     name = f"{app.app}.{service.key.service}"
     remedy = f"`orbctl scale {name}=1` starts one"
     if user := next((one.key.service for one in users if one is not service), ""):
-        remedy = f"{user} has its data now: start {name} only if both may write there at once"
+        remedy += f", but {user} writes to its data: do that only if both may do so at once"
     elif _has_done_its_work(state, service):
         remedy += ", and it then does its work again"
     return Conflict(f"{name} has no replica now", remedy=remedy)
+
+
+def _written_by(service: Service) -> set[str]:
+    """The volumes and folders that it may write to."""
+    container = service.spec.task.container
+    mounts = tuple(one for one in container.mounts if not one.read_only)
+    return set(data_of(replace(service.spec.task, container=replace(container, mounts=mounts))))
 
 
 def _has_done_its_work(state: State, service: Service) -> bool:

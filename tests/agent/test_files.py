@@ -226,6 +226,13 @@ def test_the_folder_is_the_first_that_is_in_memory_or_the_one_that_was_named() -
         memory_folder("/var/lib", MOUNTS)
 
 
+def test_a_user_without_a_session_gets_the_shared_folder(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(os, "geteuid", lambda: 4_000_123)
+    mounts = "1 1 0:1 / / rw - tmpfs tmpfs rw\n"
+
+    assert memory_folder("", mounts) == Path(SHM, "orb-4000123")
+
+
 def test_files_have_absolute_paths_although_the_folders_of_the_agent_are_relative() -> None:
     """The engine binds no others, and processes have another working directory."""
     places = Places(Path("data/configs"), Path("memory/secrets"))

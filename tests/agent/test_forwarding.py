@@ -577,11 +577,12 @@ def test_the_limit_of_warnings_holds_for_a_day(
     assert len(caplog.messages) == 2 * TOLD_MAX
 
 
+@pytest.mark.parametrize("sent", [(), ("sent",)])
 def test_a_newer_file_with_the_same_inode_does_not_hide_older_ones(
-    tmp_path: Path, a_tail: Make
+    tmp_path: Path, a_tail: Make, sent: tuple[str, ...]
 ) -> None:
     path = tmp_path / "output.log"
-    path.write_text(stored("sent"))
+    path.write_text(stored(*sent))
     tail = a_tail(path)
     tail.read()
     (tmp_path / "output.log.1").write_text(stored("older"))

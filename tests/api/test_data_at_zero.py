@@ -108,7 +108,9 @@ def test_a_release_that_starts_it_on_a_drained_node_says_so(availability) -> Non
 
 
 def test_exec_says_that_it_has_no_replica() -> None:
-    toy = after(db(NAMED), db(NAMED, replicas=0))
+    toy = after(db(NAMED))
+    toy.apply_app(db(NAMED, replicas=0), replace(db(replace(NAMED, read_only=True)), name="backup"))
+    toy.run(60, step_ms=2_000)
     with pytest.raises(Conflict) as caught:
         running(a_look(toy.state), Asked("default", "db"))
     said = (caught.value.message, caught.value.remedy)
@@ -151,7 +153,8 @@ def test_exec_and_scale_warn_if_another_database_has_taken_over_its_data() -> No
         answer = toy.do(ScaleService(service=ServiceKey(*SHOP, "db"), replicas=count))
         return [line for line in answer.details if "same program" in line]
 
-    remedy = "new has its data now: start shop.db only if both may write there at once"
+    remedy = "`orbctl scale shop.db=1` starts one, but new writes to its data: do that only if "
+    remedy += "both may do so at once"
     warning = "warning: db and new run the same program on pgdata: two database servers can destroy"
     assert caught.value.remedy == remedy
     assert (warnings(1), warnings(2)) == ([f"{warning} its data. Scale one of them to 0"], [])

@@ -372,7 +372,7 @@ class Haproxy:
 
     async def _look_again(self) -> None:
         """Compare its state with the desired one."""
-        self._process.messages.trim()
+        self._process.messages.trim(self._process.running())
         async with self._lock:
             self._workers.clear()
             if self._process.is_outdated():

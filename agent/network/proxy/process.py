@@ -272,7 +272,7 @@ class HaproxyProcess:
     def last_alert(self) -> str:
         """The last error message in its log."""
         try:
-            return _first_alert(self.messages.end(), last=True)
+            return _first_alert(self.messages.end(self.running()), last=True)
         except OSError as error:
             return str(error)
 

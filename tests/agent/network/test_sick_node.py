@@ -3,7 +3,9 @@
 import asyncio
 import errno
 import os
+import subprocess
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -43,18 +45,36 @@ def test_its_messages_are_in_memory_and_name_why_it_does_not_start(tmp_path: Pat
     assert [(one / LOG_FILE).exists() for one in (folder, memory)] == [False, True]
 
 
-@pytest.mark.parametrize("has_memory", [False, True])
-def test_its_messages_have_a_limit(tmp_path: Path, *, has_memory: bool) -> None:
-    if not has_memory:
+def test_the_messages_of_a_running_one_are_read_although_their_file_is_deleted(
+    tmp_path: Path,
+) -> None:
+    messages = OwnMessages(tmp_path, str(tmp_path / "memory"))
+    with (
+        messages.open() as log,
+        subprocess.Popen(["cat"], stdin=subprocess.PIPE, stderr=log) as one,
+    ):
+        os.write(log.fileno(), b"no port")
+        (tmp_path / "memory" / LOG_FILE).unlink()
+
+        assert messages.end(one.pid) == "no port"
+
+
+@pytest.mark.parametrize("memory", ["usable", "unusable", "full"])
+def test_its_messages_have_a_limit(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, memory: str
+) -> None:
+    if memory == "unusable":
         (tmp_path / "memory").touch()
+    if memory == "full":
+        monkeypatch.setattr("shutil.disk_usage", lambda _: SimpleNamespace(free=0))
     messages, ends = OwnMessages(tmp_path, str(tmp_path / "memory")), []
     with messages.open() as log:
         for size in (LOG_BYTES_MAX, 1):
             os.write(log.fileno(), b"x" * size)
-            messages.trim()
-            ends.append(messages.end()[:1])
+            messages.trim(0)
+            ends.append(messages.end(0)[:1])
 
-    assert (ends, (tmp_path / LOG_FILE).exists()) == (["x", ""], not has_memory)
+    assert (ends, (tmp_path / LOG_FILE).exists()) == (["x", ""], memory != "usable")
 
 
 @pytest.mark.parametrize(
