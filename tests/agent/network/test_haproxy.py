@@ -313,6 +313,7 @@ def test_the_next_agent_keeps_the_ports_of_a_proxy_whose_files_were_deleted(
         await bench.proxy.put(bench.layout(1))
         bench.proxy._layout = None
         bench.proxy._process.held.drop()  # as at the end of the agent
+        shutil.rmtree(folder / "keys")  # the folder in memory, with its messages
         for path in list(folder.glob("*.cfg" if lost == "configurations" else "*")):
             if (lost, path.name) != ("all but its PID", PID_FILE):
                 path.unlink()
