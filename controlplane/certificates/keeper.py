@@ -119,8 +119,9 @@ class Keeper:
         self._under_way: dict[Need | str, asyncio.Task[None]] = {}
         self._no_order_before = 0.0
         """A time on the monotonic clock."""
-        self._had: dict[NeedCertificate, float] = {}
-        """Until when a recently obtained certificate is not ordered again (monotonic clock)."""
+        self._had: dict[NeedCertificate, tuple[float, float]] = {}
+        """Until when a recently obtained certificate is not ordered again, by the monotonic and the
+        wall clock: the first stands still while the machine is suspended."""
         self.renewals = Renewals()
         self._leads_since: float | None = None
         """Since when this server leads (monotonic clock); None if it does not."""
@@ -200,12 +201,14 @@ class Keeper:
         """Whether the certificate was obtained recently and the host still uses it."""
         shown = self._state.certificates.get(need.host)
         is_it = shown is not None and bool(shown.digest) and shown.source == need.source
-        return is_it and self._outside.clock.monotonic() < self._had.get(need, 0.0)
+        clock, (until_s, until_ms) = self._outside.clock, self._had.get(need, (0.0, 0.0))
+        return is_it and clock.monotonic() < until_s and clock.now() < until_ms
 
     def _note_had(self, need: NeedCertificate, span: Span) -> None:
         now = self._outside.clock.monotonic()
-        self._had = {each: until for each, until in self._had.items() if until > now}
-        self._had[need] = now + min(AGAIN_S, (span.not_after - span.not_before) / 6_000)
+        self._had = {each: until for each, until in self._had.items() if until[0] > now}
+        seconds = min(AGAIN_S, (span.not_after - span.not_before) / 6_000)
+        self._had[need] = now + seconds, self._outside.clock.now() + seconds * 1_000
         if span.renew_at <= self._outside.clock.now():
             log.warning("a new certificate looks expired: check the clock", host=need.host)
 

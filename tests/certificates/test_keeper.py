@@ -174,6 +174,19 @@ def test_a_leader_whose_clock_is_ahead_orders_one_certificate_a_day() -> None:
     assert (scene.acme.issued, scene.of().failures) == ([HOST], 0)
 
 
+def test_a_certificate_that_expires_while_the_leader_is_suspended_is_renewed_at_once() -> None:
+    scene = Scene(directory_is_set=True, days=6)
+
+    async def story() -> None:
+        await scene.declare(HOST)
+        await asyncio.sleep(10)
+        scene.clock.ahead_ms += 7 * DAY_MS
+        await asyncio.sleep(60)
+
+    play(scene, story)
+    assert scene.acme.issued == [HOST, HOST]
+
+
 def test_with_a_directory_it_signs_by_an_account_of_the_cluster() -> None:
     scene = after(Scene(directory_is_set=True), 10)
     assert (scene.chain().names, scene.of().source) == ((HOST,), scene.acme.directory)
