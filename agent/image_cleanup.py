@@ -10,6 +10,7 @@ import os
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
+from threading import Lock
 from typing import Final
 
 from agent.runtime.base import ImageStore, RuntimeFailure
@@ -54,6 +55,7 @@ class ImageLedger:
     def __init__(self, folder: Path) -> None:
         self._path = folder / FILE
         self._images: dict[str, Brought] | None = None
+        self._saving = Lock()
 
     @property
     def images(self) -> Mapping[str, Brought]:
@@ -68,13 +70,16 @@ class ImageLedger:
 
     def needed(self, pin: str, now: Millis) -> None:
         """Note that a task starts with this image; ignored if Orb has not pulled it."""
-        self.all_needed((pin,), now)
+        if (image := self.images.get(pin)) is not None:
+            self._change({**self.images, pin: replace(image, needed_at=now)})
 
-    def all_needed(self, pins: Iterable[str], now: Millis) -> None:
-        """Like `needed`, with one write for all."""
+    async def all_needed(self, pins: Iterable[str], now: Millis) -> None:
+        """Like `needed`, with one write in a thread: a disk that hangs must not stop an idle
+        agent."""
         known = (self.images[pin] for pin in pins if pin in self.images)
         if renewed := {one.pin: replace(one, needed_at=now) for one in known}:
-            self._change({**self.images, **renewed})
+            self._images = {**self.images, **renewed}
+            await asyncio.to_thread(self._save)
 
     def gone(self, pin: str) -> None:
         """Drop an image from the ledger."""
@@ -84,11 +89,15 @@ class ImageLedger:
         while len(images) > IMAGES_MAX:
             del images[min(images, key=lambda pin: images[pin].needed_at)]
         self._images = images
+        self._save()
+
+    def _save(self) -> None:
         try:
-            self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-            fresh = self._path.with_suffix(".new")
-            fresh.write_text(json.dumps([asdict(image) for image in images.values()]))
-            fresh.replace(self._path)
+            with self._saving:
+                self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+                fresh = self._path.with_suffix(".new")
+                fresh.write_text(json.dumps([asdict(image) for image in self.images.values()]))
+                fresh.replace(self._path)
         except OSError as error:  # a full disk: the next change writes it again
             log.warning("the list of images was not written", why=str(error))
 
@@ -189,7 +198,7 @@ class ImageCleanup:
             return ()
         finally:
             self._answer = None
-        self._ledger.all_needed({*pins} - unneeded, self._clock.now())
+        await self._ledger.all_needed({*pins} - unneeded, self._clock.now())
         return [pin for pin in pins if pin in unneeded]
 
 

@@ -93,7 +93,16 @@ def memory_folder(wanted: str, mounts: str) -> Path | None:
         return Path(wanted)
     # /run/user/UID exists only during a session of the user, who cannot create it.
     candidates = (one for one in map(Path, memory_folders(os.geteuid())) if one.parent.is_dir())
-    return next((path for path in candidates if is_in_memory(path, mounts)), None)
+    usable = [path for path in candidates if is_in_memory(path, mounts)]
+    return next(filter(_is_ours, usable), next(iter(usable), None))
+
+
+def _is_ours(folder: Path) -> bool:
+    """Whether an earlier agent of this user has chosen it."""
+    try:
+        return folder.lstat().st_uid == os.geteuid()
+    except OSError:
+        return False
 
 
 def is_in_memory(path: Path, mounts: str) -> bool:

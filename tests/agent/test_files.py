@@ -233,6 +233,20 @@ def test_a_user_without_a_session_gets_the_shared_folder(monkeypatch: pytest.Mon
     assert memory_folder("", mounts) == Path(SHM, "orb-4000123")
 
 
+def test_the_folder_stays_when_the_user_gets_a_session(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    folders, mounts = (
+        (tmp_path / "session", tmp_path / "shared"),
+        "1 1 0:1 / / rw - tmpfs tmpfs rw\n",
+    )
+    monkeypatch.setattr("agent.runtime.task_files.memory_folders", lambda _: folders)
+    first = memory_folder("", mounts)
+    folders[1].mkdir()
+
+    assert (first, memory_folder("", mounts)) == folders
+
+
 def test_files_have_absolute_paths_although_the_folders_of_the_agent_are_relative() -> None:
     """The engine binds no others, and processes have another working directory."""
     places = Places(Path("data/configs"), Path("memory/secrets"))

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import threading
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from pathlib import Path
@@ -46,12 +47,18 @@ class Bench:
         return list(self.store.archives.values())
 
 
+async def at_once(call: Callable[[], None]) -> None:
+    call()  # virtual time does not wait for a thread
+
+
 def story(bench: Bench, tell: Callable[[Bench], Awaitable[None]]) -> None:
     async def main() -> None:
         bench.begin()
         await tell(bench)
 
-    run(main())
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(asyncio, "to_thread", at_once)
+        run(main())
 
 
 def test_an_image_goes_when_no_release_has_needed_it_for_its_days(tmp_path: Path) -> None:
@@ -84,6 +91,21 @@ def test_the_days_begin_when_an_app_that_has_run_for_months_is_deleted(tmp_path:
         assert bench.left == [THEIRS]
 
     story(Bench(tmp_path, needed=set()), tell)
+
+
+def test_the_last_need_is_stored_outside_the_event_loop(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    ledger, threads, write = ImageLedger(tmp_path), [], Path.write_text
+    ledger.brought("sha256:1", "app:v1", Millis(5))
+    monkeypatch.setattr(
+        Path, "write_text", lambda *given: (threads.append(threading.get_ident()), write(*given))
+    )
+
+    asyncio.run(ledger.all_needed(["sha256:1", "unknown"], Millis(9)))
+
+    assert ImageLedger(tmp_path).images == {"sha256:1": Brought("sha256:1", "app:v1", Millis(9))}
+    assert threading.get_ident() not in threads
 
 
 def test_a_task_that_needs_it_again_keeps_it(tmp_path: Path) -> None:

@@ -140,6 +140,8 @@ def test_exec_tells_finished_work_from_a_second_writer() -> None:
         "`orbctl scale shop.db=1` starts one",
         "`orbctl scale shop.seed=1` starts one, and it then does its work again",
     ]
+    toy.do(ScaleService(service=ServiceKey(*SHOP, "db"), replicas=1))
+    assert remedy("seed").startswith(f"{said[1]}. db writes to its data")
 
 
 def test_exec_and_scale_warn_if_another_database_has_taken_over_its_data() -> None:
@@ -153,8 +155,8 @@ def test_exec_and_scale_warn_if_another_database_has_taken_over_its_data() -> No
         answer = toy.do(ScaleService(service=ServiceKey(*SHOP, "db"), replicas=count))
         return [line for line in answer.details if "same program" in line]
 
-    remedy = "`orbctl scale shop.db=1` starts one, but new writes to its data: do that only if "
-    remedy += "both may do so at once"
+    remedy = "`orbctl scale shop.db=1` starts one. new writes to its data: do that only if "
+    remedy += "both may write at once"
     warning = "warning: db and new run the same program on pgdata: two database servers can destroy"
     assert caught.value.remedy == remedy
     assert (warnings(1), warnings(2)) == ([f"{warning} its data. Scale one of them to 0"], [])
