@@ -247,6 +247,19 @@ def test_an_image_may_have_no_layers() -> None:
     assert run(Images(Loading({"Type": "layers"})).load(an_archive())) == ("sha256:1",)
 
 
+@pytest.mark.parametrize("hangs", [False, True])
+def test_an_image_has_arrived_although_the_engine_does_not_name_its_folder(*, hangs: bool) -> None:
+    class Silent(Loading):
+        async def read(self, call: Callable[..., Any], *named: Any, **_: Any) -> Any:
+            if call.__name__ != "info":
+                return await super().read(call, *named)
+            if hangs:
+                await asyncio.Event().wait()
+            raise RuntimeFailure("no answer", temporary=True)
+
+    assert run(Images(Silent({"Type": "layers"})).load(an_archive())) == ("sha256:1",)
+
+
 @pytest.mark.parametrize("is_pulled", [False, True])
 def test_new_images_are_written_to_the_disk_while_their_tasks_go_on(
     monkeypatch: pytest.MonkeyPatch, *, is_pulled: bool

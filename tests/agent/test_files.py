@@ -245,6 +245,8 @@ def test_the_folder_stays_when_the_user_gets_a_session(
     folders[1].mkdir()
 
     assert (first, memory_folder("", mounts)) == folders
+    monkeypatch.setattr(os, "geteuid", lambda: 4_000_123)
+    assert memory_folder("", mounts) == first, "another user has created it"
 
 
 def test_files_have_absolute_paths_although_the_folders_of_the_agent_are_relative() -> None:

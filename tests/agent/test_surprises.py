@@ -16,7 +16,7 @@ from agent.task_record import TaskRecord
 from orb.container import Hook
 from orb.ids import Millis, TaskId
 from orb.lifecycle import TaskState
-from orb.spec import Port
+from orb.spec import Healthcheck, Port
 from orb.work import Assignment, BoundPort, Report
 from tests.agent.builders import an_assignment
 from tests.agent.test_worker import CHECK, Bench, stopped, with_bench
@@ -564,5 +564,22 @@ def test_a_new_agent_spares_a_running_container_that_only_the_list_shows_as_crea
             worker.take([an_assignment(1)])
             await asyncio.sleep(120)
         assert (bench.reporter.last(1).state, await bench.here()) == (S.RUNNING, [(1, True)])
+
+    run(main())
+
+
+def test_a_new_agent_asks_an_old_task_at_once_despite_a_long_start_interval() -> None:
+    check = Healthcheck(test=("CMD", "x"), start_period_ms=600_000, start_interval_ms=120_000)
+    task = an_assignment(1, healthcheck=check)
+
+    async def main() -> None:
+        bench = Bench()
+        await bench.runtime.start(task)
+        bench.store.keep(Kept(task, Report(task=TaskId(1), state=S.RUNNING)))
+        await asyncio.sleep(1_000)
+        async with bench.working() as worker:
+            worker.take([task])
+            await asyncio.sleep(10)
+        assert bench.reporter.last(1).ready
 
     run(main())

@@ -172,3 +172,17 @@ def test_a_drain_does_not_advise_a_stop_before_there_is_room_to_save(is_full) ->
     [view] = views.nodes(a_look(toy.state), Filter())
     first = "Free some space first" if is_full else "`orbctl scale shop.db=0` stops them"
     assert view.obstacles[0].startswith(f"the volumes of db/1 lie there. {first}")
+
+
+def test_exec_does_not_take_a_server_that_has_quit_once_for_finished_work() -> None:
+    toy = after(db(NAMED))
+    (task,) = toy.state.tasks.values()
+    quits = Report(task=task.id, state=TaskState.STOPPED, exit_code=0)
+    toy.behaviour = lambda one: quits if one.id == task.id else None
+    toy.run(60, step_ms=2_000)
+    toy.do(ScaleService(service=ServiceKey(*SHOP, "db"), replicas=0))
+    toy.run(3)
+
+    with pytest.raises(Conflict) as caught:
+        running(a_look(toy.state), Asked("default", "db"))
+    assert caught.value.remedy == "`orbctl scale shop.db=1` starts one"

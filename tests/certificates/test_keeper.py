@@ -187,6 +187,21 @@ def test_a_certificate_that_expires_while_the_leader_is_suspended_is_renewed_at_
     assert scene.acme.issued == [HOST, HOST]
 
 
+def test_the_pause_between_orders_ends_although_the_clock_was_set_back() -> None:
+    scene = Scene(directory_is_set=True)
+    scene.clock.ahead_ms = 70 * DAY_MS
+    scene.acme.now = lambda: Millis(scene.clock.now() - scene.clock.ahead_ms)
+
+    async def story() -> None:
+        await scene.declare(HOST)
+        await asyncio.sleep(10)
+        scene.clock.ahead_ms = 0
+        await scene.days_later(65)
+
+    play(scene, story)
+    assert scene.acme.issued == [HOST, HOST]
+
+
 def test_with_a_directory_it_signs_by_an_account_of_the_cluster() -> None:
     scene = after(Scene(directory_is_set=True), 10)
     assert (scene.chain().names, scene.of().source) == ((HOST,), scene.acme.directory)

@@ -241,8 +241,9 @@ def test_a_node_that_boots_with_its_server_is_not_reported_as_a_clone(
         with pytest.raises(Denied, match="this machine was n1 before its reboot, or is a clone"):
             await connect(scene, rebooted)
         assert caplog.messages == []
-        with pytest.raises(Denied, match="another machine is n1"):
-            await connect(scene, CLONE)
+        for other in (CLONE, replace(FIRST, machine="cccc-2222")):
+            with pytest.raises(Denied, match="another machine is n1"):
+                await connect(scene, other)
         await LoopClock().sleep(5)
         assert (await connect(scene, rebooted)).ended is None
 

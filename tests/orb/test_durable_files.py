@@ -10,7 +10,7 @@ import pytest
 from agent import cluster, previous_runtime
 from agent.facts import machine_identity
 from agent.runtime.former_volumes import FormerVolumes
-from cli import contexts
+from cli import contexts, devplan
 from orb.durable_files import write_durably
 
 WRITERS: dict[str, Callable[[Path], object]] = {
@@ -20,6 +20,17 @@ WRITERS: dict[str, Callable[[Path], object]] = {
     "authority": lambda at: cluster.check_authority(at, "abc", uses_docker=True),
     "machine": machine_identity,
     "runtime": lambda at: previous_runtime.remember(at, "docker"),
+    "plan of dev": lambda at: devplan.save(
+        devplan.Plan(
+            directory=at,
+            context="dev",
+            runtime="fake",
+            reason="",
+            docker_host="",
+            servers=(),
+            nodes=(),
+        )
+    ),
     "context": lambda at: contexts.use("prod", {"XDG_CONFIG_HOME": str(at.parent)}),
 }
 
@@ -62,3 +73,14 @@ def test_a_full_disk_leaves_the_former_content(tmp_path: Path) -> None:
         write_durably(tmp_path / "name", b"new")
 
     assert (tmp_path / "name").read_bytes() == b"old"
+
+
+def test_a_former_runtime_is_not_remembered_if_the_new_one_cannot_be_written(
+    tmp_path: Path,
+) -> None:
+    previous_runtime.remember(tmp_path, "docker")
+    (tmp_path / f"{previous_runtime.FILE}.partial").symlink_to("/dev/full")
+
+    previous_runtime.remember(tmp_path, "process")
+
+    assert previous_runtime.remembered(tmp_path) == ""

@@ -15,7 +15,7 @@ from agent.network.proxy.own_messages import LOG_BYTES_MAX, LOG_FILE, OwnMessage
 from agent.network.proxy.process import HaproxyProcess
 from agent.network.proxy.socket import MasterSocket
 from orb.clock import SystemClock
-from tests.agent.network.proxy_bench import needs_haproxy
+from tests.agent.network.proxy_bench import Bench, needs_haproxy, with_bench
 
 
 def test_an_unchanged_configuration_writes_nothing(
@@ -89,3 +89,18 @@ def test_a_proxy_that_cannot_be_asked_is_not_silent(
     monkeypatch.setattr(MasterSocket, "_open", fail)
 
     assert asyncio.run(MasterSocket(tmp_path / "master.sock").answers()) is is_spared
+
+
+@pytest.mark.slow
+@needs_haproxy
+def test_the_file_of_the_running_proxy_counts_although_it_is_deleted(tmp_path: Path) -> None:
+    async def story(bench: Bench) -> None:
+        await bench.proxy.put(bench.layout(1))
+        with (path := tmp_path / "keys" / LOG_FILE).open("ab", buffering=0) as log:
+            path.unlink()
+            log.write(b"x" * LOG_BYTES_MAX + b"\n[ALERT] (1) : no port\n")
+            assert bench.process.last_alert() == "no port"
+            await bench.proxy._look_again()
+            assert os.fstat(log.fileno()).st_size < LOG_BYTES_MAX
+
+    with_bench(tmp_path, story)
