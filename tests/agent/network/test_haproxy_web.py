@@ -448,8 +448,9 @@ def test_who_is_redirected_behind_a_balancer_that_is_not_named_is_told_of(tmp_pa
         await until(lambda: bool(lines))
         assert not await heard(), "a visitor without TLS is sent there once"
         secure = a_request("/", "X-Forwarded-Proto: https")
+        lines.clear()  # the states of servers are logged there too
         await ask(80, secure, address=ADDRESS)
-        await until(lambda: len(lines) == 2)
+        await until(lambda: bool(lines))
         assert not await heard(), "any client can send this header"
         await ask(80, *[secure] * 5, address=ADDRESS)
         await patiently(heard)
