@@ -25,7 +25,8 @@ NOT_HERE: Final = (
     "returned to a snapshot"
 )
 BEFORE_A_COPY: Final = (
-    "It starts as soon as that exists: copy data under another name, then rename it"
+    "The replica starts as soon as the folder exists, so restore data into another folder and "
+    "then rename that"
 )
 _NAMES: Final = msgspec.json.Decoder(list[str])
 
