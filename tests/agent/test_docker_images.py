@@ -247,6 +247,19 @@ def test_an_image_may_have_no_layers() -> None:
     assert run(Images(Loading({"Type": "layers"})).load(an_archive())) == ("sha256:1",)
 
 
+def test_an_image_has_arrived_although_no_thread_can_start(monkeypatch: pytest.MonkeyPatch) -> None:
+    attempts, images = [], Images(Loading({"Type": "layers"}))
+
+    def start(thread: threading.Thread) -> None:
+        attempts.append(thread.name)
+        raise RuntimeError("can't start new thread")
+
+    monkeypatch.setattr(threading.Thread, "start", start)
+
+    assert [run(images.load(an_archive())) for _ in range(2)] == [("sha256:1",)] * 2
+    assert attempts == ["flush"] * 2
+
+
 @pytest.mark.parametrize("hangs", [False, True])
 def test_an_image_has_arrived_although_the_engine_does_not_name_its_folder(*, hangs: bool) -> None:
     class Silent(Loading):

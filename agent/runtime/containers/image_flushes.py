@@ -35,8 +35,13 @@ class ImageFlushes:
         except (TimeoutError, RuntimeFailure):
             log.debug(NOT_FLUSHED, why="the engine does not name its folder")
             return
-        if self._waiting.acquire(blocking=False):
+        if not self._waiting.acquire(blocking=False):
+            return
+        try:
             threading.Thread(target=self._run, args=(folder,), name="flush", daemon=True).start()
+        except RuntimeError as error:  # the node has too many processes
+            self._waiting.release()
+            log.debug(NOT_FLUSHED, why=str(error))
 
     def _run(self, folder: str) -> None:
         with self._running:
