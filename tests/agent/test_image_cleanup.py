@@ -105,7 +105,7 @@ def test_the_last_need_is_stored_outside_the_event_loop(
     asyncio.run(ledger.all_needed(["sha256:1", "unknown"], Millis(9)))
 
     assert ImageLedger(tmp_path).images == {"sha256:1": Brought("sha256:1", "app:v1", Millis(9))}
-    assert threading.get_ident() not in threads
+    assert [one == threading.get_ident() for one in threads] == [False]
 
 
 def test_a_task_that_needs_it_again_keeps_it(tmp_path: Path) -> None:

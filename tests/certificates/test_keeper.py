@@ -161,10 +161,16 @@ def test_what_a_leader_signs_whose_clock_is_ahead_counts_at_once() -> None:
     play(scene, story)
 
 
-def test_a_leader_whose_clock_is_ahead_orders_one_certificate_a_day() -> None:
+def with_a_clock_that_is_ahead() -> Scene:
+    """To the leader, each new certificate of the directory is due."""
     scene = Scene(directory_is_set=True)
     scene.clock.ahead_ms = 70 * DAY_MS
     scene.acme.now = lambda: Millis(scene.clock.now() - scene.clock.ahead_ms)
+    return scene
+
+
+def test_a_leader_whose_clock_is_ahead_orders_one_certificate_a_day() -> None:
+    scene = with_a_clock_that_is_ahead()
 
     async def story() -> None:
         await scene.declare(HOST)
@@ -188,9 +194,7 @@ def test_a_certificate_that_expires_while_the_leader_is_suspended_is_renewed_at_
 
 
 def test_the_pause_between_orders_ends_although_the_clock_was_set_back() -> None:
-    scene = Scene(directory_is_set=True)
-    scene.clock.ahead_ms = 70 * DAY_MS
-    scene.acme.now = lambda: Millis(scene.clock.now() - scene.clock.ahead_ms)
+    scene = with_a_clock_that_is_ahead()
 
     async def story() -> None:
         await scene.declare(HOST)
