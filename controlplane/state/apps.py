@@ -223,7 +223,7 @@ def delete(state: State, stamp: Stamp, command: DeleteApp) -> Answer:
     for service in services:
         unused_folders.note_deleted(state, state.replicas_in(service.key))
     left_folders.remember(state, app.key, services)
-    record_limits.renew_uses(state, app.key)
+    record_limits.renew(state, app.key)
     idle = tasks.idle_among(state, services)
     told = sum(releases.drop(state, stamp, one, "the app was deleted", idle) for one in services)
     indexes.tie(state, app.key)

@@ -33,14 +33,18 @@ def newest_left(state: State, records: Sequence[str]) -> tuple[str, ...]:
     return newest(records, LEFT_MAX, kind_of)
 
 
-def renew_uses(state: State, app: AppKey) -> None:
-    """Make the uses of an app that is deleted the newest of their nodes. If it has run for long,
-    they would be the first to go, although it may be applied again at once."""
-    start = f"{app.environment}.{app.app}."
-    names = {name for key, (name, _) in state.used_on.items() if key.startswith(start)}
+def renew(state: State, app: AppKey) -> None:
+    """Make the records of an app that is deleted the newest of their nodes. If it has run for
+    long, they would be the first to go, although it may be applied again at once."""
+    if state.rules < DELETED_APART_RULES:
+        return
+    starts = (f"{app.environment}.{app.app}.", f"{FOLDERS}{app.environment}.{app.app}.")
+    names = {name for key, (name, _) in state.used_on.items() if key.startswith(starts)}
+    names.update(*(nodes for key, nodes in state.left_on.items() if key.startswith(starts)))
     for node in map(state.nodes.__getitem__, sorted(names)):
-        used = sorted(node.used, key=lambda use: use.key.startswith(start))
-        indexes.put_node(state, replace(node, used=tuple(used)))
+        used = sorted(node.used, key=lambda use: use.key.startswith(starts))
+        left = sorted(node.left, key=lambda record: record.startswith(starts))
+        indexes.put_node(state, replace(node, used=tuple(used), left=tuple(left)))
 
 
 def newest(records: Sequence[T], limit: int, kind_of: Callable[[T], Hashable]) -> tuple[T, ...]:

@@ -87,6 +87,18 @@ def test_an_app_that_has_run_beside_them_keeps_its_volumes_after_down(tmp_path: 
 
 
 @pytest.mark.parametrize("loaded", ["n1", "n2", "n3"])
+def test_replicas_scaled_down_before_them_return_to_their_folders_after_down(loaded: str) -> None:
+    toy, before = with_copies(3)
+    load = sized("load", 30, on=loaded)
+    release(toy, web(1, DATA), load)
+    previews(toy, *before)
+    toy.do(DeleteApp(app=AppKey("default", "shop")))
+    toy.run(60)
+    previews(toy, *before, count=1)
+    assert (release(toy, web(3, DATA), load), nodes_of(toy, 3)) == (DONE, before)
+
+
+@pytest.mark.parametrize("loaded", ["n1", "n2", "n3"])
 def test_replicas_that_are_scaled_down_after_them_return_to_their_folders(loaded: str) -> None:
     toy, before = with_copies(3)
     previews(toy, *before)
