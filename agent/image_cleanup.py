@@ -28,7 +28,7 @@ early."""
 FRESH_MS: Final = Millis(3_600_000)
 """An image may arrive before the release that needs it, so it is kept for at least this time."""
 ASKED_MAX: Final = 1_000
-"""Images in one question; the rest goes into the next."""
+"""Images in one question; further questions follow."""
 DAY_MS: Final = 86_400_000
 
 log = Logger("images")
@@ -77,7 +77,8 @@ class ImageLedger:
         """Like `needed`, with one write in a thread: a disk that hangs must not stop an idle
         agent."""
         known = (self.images[pin] for pin in pins if pin in self.images)
-        if renewed := {one.pin: replace(one, needed_at=now) for one in known}:
+        older = (one for one in known if one.needed_at < now)  # the clock may be behind
+        if renewed := {one.pin: replace(one, needed_at=now) for one in older}:
             self._images = {**self.images, **renewed}
             await asyncio.to_thread(self._save)
 
@@ -186,20 +187,26 @@ class ImageCleanup:
         """The images that no kept release needs, oldest first. The days of the others begin anew:
         a task may run for months, and its app be deleted only to be applied again."""
         images = self._ledger.images
-        pins = sorted(images, key=lambda pin: images[pin].needed_at)[:ASKED_MAX]
-        if not pins:
-            return ()
+        pins, found = sorted(images, key=lambda pin: images[pin].needed_at), list[str]()
+        for first in range(0, len(pins), ASKED_MAX):
+            asked = pins[first : first + ASKED_MAX]
+            if (unneeded := await self._ask(asked)) is None:
+                break
+            await self._ledger.all_needed({*asked} - unneeded, self._clock.now())
+            found += (pin for pin in asked if pin in unneeded)
+        return found
+
+    async def _ask(self, pins: Sequence[str]) -> set[str] | None:
+        """Those that no kept release needs; None: no server has answered."""
         self._answer = asyncio.get_running_loop().create_future()
         self._tell(pb.AgentMessage(held_images=pb.HeldImages(pins=pins)))
         try:
             async with asyncio.timeout(ANSWER_SECONDS_MAX):
-                unneeded = set(await self._answer)
+                return set(await self._answer)
         except TimeoutError:
-            return ()
+            return None
         finally:
             self._answer = None
-        await self._ledger.all_needed({*pins} - unneeded, self._clock.now())
-        return [pin for pin in pins if pin in unneeded]
 
 
 def _free_share(folder: str) -> float:

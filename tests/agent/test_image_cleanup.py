@@ -93,6 +93,28 @@ def test_the_days_begin_when_an_app_that_has_run_for_months_is_deleted(tmp_path:
     story(Bench(tmp_path, needed=set()), tell)
 
 
+def test_older_images_do_not_keep_a_needed_one_from_being_asked_about(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("agent.image_cleanup.ASKED_MAX", 1)
+
+    async def tell(bench: Bench) -> None:
+        bench.needed.add(bench.new)
+        await asyncio.sleep(6 * DAY_MS / 1000)
+        await bench.cleanup.clean()
+        assert bench.asked == [[bench.old], [bench.new]]
+        assert bench.ledger.images[bench.new].needed_at == LoopClock().now()
+
+    story(Bench(tmp_path, needed=set()), tell)
+
+
+def test_a_clock_that_is_behind_does_not_age_a_needed_image(tmp_path: Path) -> None:
+    ledger = ImageLedger(tmp_path)
+    ledger.brought("sha256:1", "app:v1", Millis(9))
+    asyncio.run(ledger.all_needed(["sha256:1"], Millis(5)))
+    assert ledger.images["sha256:1"].needed_at == 9
+
+
 def test_the_last_need_is_stored_outside_the_event_loop(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
