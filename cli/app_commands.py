@@ -21,11 +21,13 @@ from cli.other_tools import usual
 from cli.outages import despite_outage
 from cli.queries import KEPT_MAX, AppliedRelease, Failed, Paused, Query
 from cli.release_state import later_rollback, later_undo
+from cli.repeated_work import repeated_by_scale
 from cli.restores import check_applied_again
 from cli.rollbacks import undos_that_also_scale, warn_of_rollback
 from cli.safe_output import outlast_readers
 from cli.scope import Scope, confirm, finish, timeout_option, with_scope, yes_option
 from cli.screen import Screen, messages_to_stderr, note
+from cli.side_effects import ask_or_warn_of
 from orb.errors import NotFound, OrbError
 from orb.volumes import own_data
 
@@ -33,7 +35,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from cli.client import Client
-    from orb.cluster import ReleaseView, ReplicaView
+    from orb.cluster import ReleaseView, ReplicaView, ServiceView
 
 
 @click.command()
@@ -44,11 +46,19 @@ if TYPE_CHECKING:
 @click.option(
     "-d", "--detach", is_flag=True, help="Return as soon as the servers have accepted the change."
 )
+@yes_option
 @release_option
 @timeout_option
 @with_scope
 def scale(
-    scope: Scope, *, counts: tuple[str, ...], reason: str, detach: bool, output: str, timeout: float
+    scope: Scope,
+    *,
+    counts: tuple[str, ...],
+    reason: str,
+    detach: bool,
+    yes: bool,
+    output: str,
+    timeout: float,
 ) -> None:
     """Change the number of replicas: `scale web=5 api=2`.
 
@@ -61,7 +71,10 @@ def scale(
 
     async def work(client: "Client") -> None:
         made: list[AppliedRelease] = []
-        apps = await _by_app(client, environment, wanted)
+        found = await _services_of(client, environment, wanted)
+        apps = _by_app(found)
+        started = (view for view, _ in found if apps[view.app][view.name])
+        ask_or_warn_of(repeated_by_scale(started), yes=yes)
         try:
             for app, counts_of in apps.items():
                 await _note_own_data(client, environment, app, counts_of)
@@ -132,14 +145,21 @@ async def _note_own_data(
             note(f"note: {said}")
 
 
-async def _by_app(
+async def _services_of(
     client: "Client", environment: str, wanted: list[tuple[str, int]]
-) -> dict[str, dict[str, int]]:
-    """The requested counts by app and service. Raises NotFound, InvalidInput."""
-    apps: dict[str, dict[str, int]] = {}
+) -> "list[tuple[ServiceView, int]]":
+    """The named services, each with its count. Raises NotFound, InvalidInput."""
+    found = []
     for name, number in wanted:
         full = await from_here(client, environment, name, changes=True)
-        view = await find_service(client, environment, full)
+        found.append((await find_service(client, environment, full), number))
+    return found
+
+
+def _by_app(found: "list[tuple[ServiceView, int]]") -> dict[str, dict[str, int]]:
+    """The requested counts by app and service."""
+    apps: dict[str, dict[str, int]] = {}
+    for view, number in found:
         counts = apps.setdefault(view.app, {})
         if (before := counts.get(view.name, number)) != number:
             note(f"warning: {view.name} has the counts {before} and {number}; the last one applies")

@@ -4,7 +4,7 @@ import contextlib
 import os
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 import click
 
@@ -27,23 +27,26 @@ from cli.apply_release import (
 from cli.failed_applies import note_attempt, note_environment
 from cli.fetching import fetch_images, no_fetch_option, question
 from cli.formatting import plain
+from cli.manifest_options import env_files_option, file_option, profile_option, project_option
 from cli.naming import COUNT_MAX
 from cli.queries import AppliedRelease, StillGoing
 from cli.read_notes import unread
 from cli.release_output import printing_releases
 from cli.release_state import ReleaseState, continued_by, is_scaled_again, successor
+from cli.repeated_work import repeated_by_apply
 from cli.rollbacks import Declared, warn_of_lost_parts
 from cli.rolled_back_data import checking_rollbacks
 from cli.safe_output import outlast_readers
-from cli.scope import SCOPE, Scope, timeout_option, with_scope
+from cli.scope import SCOPE, Scope, timeout_option, with_scope, yes_option
 from cli.screen import Screen, messages_to_stderr, note
 from cli.second_writers import share_data_option
+from cli.side_effects import ask_or_warn_of
 from cli.suggestions import in_scope
 from orb.passwords import discreet
-from orb.spec import DEFAULT_ENVIRONMENT
+from orb.spec import DEFAULT_ENVIRONMENT, AppSpec
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Sequence
 
     from cli.client import Client
     from orb.manifest import Loaded
@@ -51,75 +54,8 @@ if TYPE_CHECKING:
 
 
 ALL_PROFILES: Final = ("*",)
-_BESIDE_PLAN: Final = ("detach", "wait", "no_fetch", "output", "timeout", *SCOPE)
-_ENV_FILES: Final = "COMPOSE_ENV_FILES"
-_EMPTY: Final = "it is empty: check whether a shell variable is unset"
+_BESIDE_PLAN: Final = ("detach", "yes", "wait", "no_fetch", "output", "timeout", *SCOPE)
 
-
-class ManifestPath(click.Path):
-    """A path that must not be empty: an empty one comes from an unset variable."""
-
-    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
-        """The path. An empty one is a usage error."""
-        if value == "":
-            self.fail(_EMPTY, param, ctx)
-        return super().convert(value, param, ctx)
-
-
-def _not_empty(
-    _context: click.Context, _parameter: click.Parameter, name: str | None
-) -> str | None:
-    """`-p "$PREVIEW"` must not change the main app if the variable is unset."""
-    if name == "":
-        raise click.BadParameter(_EMPTY)
-    return name
-
-
-def _use_env_files(
-    context: click.Context, _parameter: click.Parameter, files: tuple[Path, ...]
-) -> None:
-    if files:
-        context.with_resource(_naming(files))
-
-
-@contextlib.contextmanager
-def _naming(files: tuple[Path, ...]) -> "Iterator[None]":
-    """Name the files in COMPOSE_ENV_FILES until the command ends, one a line: a comma belongs to
-    the path."""
-    former = os.environ.get(_ENV_FILES)
-    os.environ[_ENV_FILES] = "".join(f"{file}\n" for file in files)
-    try:
-        yield
-    finally:
-        del os.environ[_ENV_FILES]
-        if former is not None:
-            os.environ[_ENV_FILES] = former
-
-
-file_option = click.option(
-    "-f",
-    "--file",
-    "files",
-    multiple=True,
-    type=ManifestPath(path_type=Path),
-    help="A manifest, a folder with one, or -; several are merged as Compose does.",
-)
-project_option = click.option(
-    "-p", "--project", metavar="NAME", callback=_not_empty, help="Another name for the app."
-)
-profile_option = click.option(
-    "--profile", "profiles", multiple=True, metavar="NAME", help="A Compose profile to enable."
-)
-env_files_option = click.option(
-    "--env-file",
-    "env_files",
-    multiple=True,
-    expose_value=False,
-    callback=_use_env_files,
-    type=ManifestPath(path_type=Path),
-    metavar="FILE",
-    help="A file of variables instead of .env; later ones override earlier ones.",
-)
 words_argument = click.argument(
     "words", nargs=-1, metavar="[FILE] [SERVICE]...", shell_complete=complete_words
 )
@@ -171,6 +107,7 @@ release_option = click.option(
     metavar="RELEASE",
     help="Only if this is the current release; 0 means that the app must be new.",
 )
+@yes_option
 @click.option("--wait", is_flag=True, hidden=True)
 @click.option("--remove-orphans", is_flag=True, hidden=True)
 @release_option
@@ -193,6 +130,7 @@ def apply(
     no_deps: bool,
     take_over: bool,
     detach: bool,
+    yes: bool,
     wait: bool,
     remove_orphans: bool,
     expected: int | None,
@@ -211,10 +149,9 @@ def apply(
     arguments = read_arguments(words, files)
     if plan := plan_file_in(arguments, _BESIDE_PLAN):
         return scope.run(partial(_as_planned, scope, plan, seconds, output, fetch=not no_fetch))
-    environment, names = scope.environment, arguments.services
-    loaded = load_manifest(
-        arguments.files, project, profiles, environment, here=scope.is_here, services=names
-    )
+    environment, here = scope.environment, scope.is_here
+    files, names = arguments.files, arguments.services
+    loaded = load_manifest(files, project, profiles, environment, here=here, services=names)
     loaded = selected(loaded, names, with_needs=not no_deps)
 
     async def work(client: "Client") -> None:
@@ -226,14 +163,14 @@ def apply(
             options = images.ImageOptions(build=build, push=push, from_here=from_here)
             app = await images.resolve_images(client, environment, loaded, options)
         spec = with_other_services(seen, app, loaded, keep=keep, only=bool(names), share=share_data)
+        ask_or_warn_of(repeated_by_apply(seen.spec, seen.services, spec), yes=yes)
         project = origin.project_of(loaded, takes_over=take_over)
         base = seen.release if expected is None else min(expected, COUNT_MAX)
         request = requests.apply_request(environment, spec, reason, base, loaded.contents, project)
         request.reserving.extend(loaded.reserving)
-        declared = Declared.of(request, [one.name for one in app.services])
         known = seen if expected is None else None
         is_late = not no_fetch and await fetch_images(client, question(request, seen.spec))
-        await _as_declared(client, request, declared, known, seconds, output, late=is_late or build)
+        await _as_declared(client, request, app, known, seconds, output, late=is_late or build)
 
     return scope.run(work)
 
@@ -241,14 +178,16 @@ def apply(
 async def _as_declared(
     client: "Client",
     request: "ApplyRequest",
-    declared: Declared,
+    app: AppSpec,
     seen: Seen | None,
     seconds: float | None,
     output: str,
     *,
     late: bool,
 ) -> None:
-    """Apply a manifest, and wait for the release. Raises Conflict, Failed, StillGoing."""
+    """Apply a manifest that declares the *app*, and wait for the release. Raises Conflict, Failed,
+    StillGoing."""
+    declared = Declared.of(request, [one.name for one in app.services])
     with messages_to_stderr(output):
         applied = await apply_after_others(
             client, request, seen, seconds, is_late=late, check=declared.check_before

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Final, cast
 
 import click
 
-from cli.apply import ManifestPath
 from cli.formatting import coloured, count
+from cli.manifest_options import ManifestPath
 from cli.output import JSON_VERSION, document_option, print_document
 from cli.scope import Scope, confirm, yes_option
 from cli.screen import note

@@ -7,7 +7,6 @@ from pathlib import Path
 import click
 from click.core import ParameterSource
 
-from cli.apply import ManifestPath
 from cli.certificate_folder import (
     authority_in,
     cluster_in,
@@ -28,6 +27,7 @@ from cli.contexts import (
     use,
 )
 from cli.formatting import count, plain
+from cli.manifest_options import ManifestPath
 from cli.screen import note
 from orb.config_kinds import CLIENT_PORT, COMMON_NAME_MAX, parse_name, parse_server
 from orb.errors import Conflict, InvalidInput

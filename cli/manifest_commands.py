@@ -15,13 +15,10 @@ import click
 
 from cli.apply import (
     ALL_PROFILES,
-    env_files_option,
-    file_option,
     load_manifest,
-    profile_option,
-    project_option,
 )
 from cli.formatting import count
+from cli.manifest_options import env_files_option, file_option, profile_option, project_option
 from cli.output import print_document, single
 from cli.scope import Scope, with_scope
 from cli.screen import note

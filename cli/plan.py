@@ -9,13 +9,9 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import click
 
 from cli.apply import (
-    env_files_option,
-    file_option,
     from_here_option,
     load_manifest,
     no_deps_option,
-    profile_option,
-    project_option,
     take_over_option,
     words_argument,
 )
@@ -29,9 +25,11 @@ from cli.apply_release import (
     with_other_services,
 )
 from cli.formatting import count, cpus, memory, plain, system_error
+from cli.manifest_options import env_files_option, file_option, profile_option, project_option
 from cli.output import FORMATS, print_document, single
 from cli.queries import PlanFailed
 from cli.read_notes import unread
+from cli.repeated_work import repeated_by_apply
 from cli.scope import SCOPE, Scope, with_scope
 from cli.screen import note
 from cli.second_writers import share_data_option
@@ -199,6 +197,8 @@ def _planned(scope: Scope, loaded: "Loaded", wishes: _Wishes) -> "tuple[PlanView
         spec = with_other_services(
             seen, app, loaded, keep=wishes.keep, only=wishes.only, share=wishes.share_data
         )
+        if said := repeated_by_apply(seen.spec, seen.services, spec):
+            note(f"warning: {said}")
         project = project_of(loaded, takes_over=wishes.take_over)
         request = apply_request(
             environment, spec, wishes.reason, seen.release, loaded.contents, project

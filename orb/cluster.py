@@ -151,6 +151,8 @@ class ServiceView:
     """Replicas that have failed, and whose restart policy allows no further attempt."""
     displaced: tuple[str, ...] = ()
     """Replicas that wait for a node because its higher priority has taken their room."""
+    ran_before: bool = False
+    """It is work that has completed and was then scaled to 0: a new replica does it again."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

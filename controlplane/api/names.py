@@ -7,9 +7,8 @@ from typing import Final, NamedTuple
 
 from controlplane.api.look import Look
 from controlplane.api.replicas import main_task, message_of, number_of, state_word
-from controlplane.state import last_uses
-from controlplane.state.changed_work import is_server
 from controlplane.state.former_revisions import data_of, is_off
+from controlplane.state.idle_work import ran_before
 from controlplane.state.release_tasks import has_completed
 from controlplane.state.tables import Service, State, Task
 from orb.errors import Conflict, InvalidInput, NotFound
@@ -228,7 +227,7 @@ def _without_replicas(state: State, service: Service) -> Conflict:
     users = (one for one in sharers if not (is_off(one.spec) or has_completed(state, one)))
     name = f"{app.app}.{service.key.service}"
     remedy = f"`orbctl scale {name}=1` starts one"
-    if _has_done_its_work(state, service):
+    if ran_before(state, service):
         remedy += ", and it then does its work again"
     if user := next((one.key.service for one in users if one is not service), ""):
         remedy += f". {user} writes to its data: do that only if both may write at once"
@@ -240,8 +239,3 @@ def _written_by(service: Service) -> set[str]:
     container = service.spec.task.container
     mounts = tuple(one for one in container.mounts if not one.read_only)
     return set(data_of(replace(service.spec.task, container=replace(container, mounts=mounts))))
-
-
-def _has_done_its_work(state: State, service: Service) -> bool:
-    tasks = (task for one in state.replicas_in(service.key) for task in state.tasks_in(one.key))
-    return not is_server(service.spec) and any(map(last_uses.has_completed, tasks))

@@ -1599,7 +1599,7 @@ class PublishedView(_message.Message):
     def __init__(self, target: _Optional[int] = ..., published: _Optional[int] = ..., protocol: _Optional[str] = ..., mode: _Optional[str] = ...) -> None: ...
 
 class ServiceView(_message.Message):
-    __slots__ = ("environment", "app", "name", "mode", "desired", "running", "ready", "release", "updated", "image", "ports", "message", "address", "names", "rules", "traffic", "endpoints", "troubles", "completed", "keeps", "failed", "displaced")
+    __slots__ = ("environment", "app", "name", "mode", "desired", "running", "ready", "release", "updated", "image", "ports", "message", "address", "names", "rules", "traffic", "endpoints", "troubles", "completed", "keeps", "failed", "displaced", "ran_before")
     ENVIRONMENT_FIELD_NUMBER: _ClassVar[int]
     APP_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
@@ -1622,6 +1622,7 @@ class ServiceView(_message.Message):
     KEEPS_FIELD_NUMBER: _ClassVar[int]
     FAILED_FIELD_NUMBER: _ClassVar[int]
     DISPLACED_FIELD_NUMBER: _ClassVar[int]
+    RAN_BEFORE_FIELD_NUMBER: _ClassVar[int]
     environment: str
     app: str
     name: str
@@ -1644,7 +1645,8 @@ class ServiceView(_message.Message):
     keeps: _containers.RepeatedScalarFieldContainer[str]
     failed: int
     displaced: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, environment: _Optional[str] = ..., app: _Optional[str] = ..., name: _Optional[str] = ..., mode: _Optional[str] = ..., desired: _Optional[int] = ..., running: _Optional[int] = ..., ready: _Optional[int] = ..., release: _Optional[int] = ..., updated: _Optional[int] = ..., image: _Optional[str] = ..., ports: _Optional[_Iterable[_Union[PublishedView, _Mapping]]] = ..., message: _Optional[str] = ..., address: _Optional[str] = ..., names: _Optional[_Iterable[str]] = ..., rules: _Optional[_Iterable[_Union[RuleView, _Mapping]]] = ..., traffic: _Optional[_Union[TrafficView, _Mapping]] = ..., endpoints: _Optional[_Iterable[_Union[EndpointView, _Mapping]]] = ..., troubles: _Optional[_Iterable[str]] = ..., completed: _Optional[int] = ..., keeps: _Optional[_Iterable[str]] = ..., failed: _Optional[int] = ..., displaced: _Optional[_Iterable[str]] = ...) -> None: ...
+    ran_before: bool
+    def __init__(self, environment: _Optional[str] = ..., app: _Optional[str] = ..., name: _Optional[str] = ..., mode: _Optional[str] = ..., desired: _Optional[int] = ..., running: _Optional[int] = ..., ready: _Optional[int] = ..., release: _Optional[int] = ..., updated: _Optional[int] = ..., image: _Optional[str] = ..., ports: _Optional[_Iterable[_Union[PublishedView, _Mapping]]] = ..., message: _Optional[str] = ..., address: _Optional[str] = ..., names: _Optional[_Iterable[str]] = ..., rules: _Optional[_Iterable[_Union[RuleView, _Mapping]]] = ..., traffic: _Optional[_Union[TrafficView, _Mapping]] = ..., endpoints: _Optional[_Iterable[_Union[EndpointView, _Mapping]]] = ..., troubles: _Optional[_Iterable[str]] = ..., completed: _Optional[int] = ..., keeps: _Optional[_Iterable[str]] = ..., failed: _Optional[int] = ..., displaced: _Optional[_Iterable[str]] = ..., ran_before: _Optional[bool] = ...) -> None: ...
 
 class ReplicaView(_message.Message):
     __slots__ = ("environment", "app", "service", "replica", "name", "state", "ready", "node", "task", "container_id", "started_at", "restarts", "release", "message", "ports", "image", "exit_code", "cause")
