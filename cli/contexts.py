@@ -1,11 +1,12 @@
 """Selects the cluster: from contexts on disk, the environment variables, or the current folder."""
 
+import fcntl
 import json
 import os
 import re
 import tomllib
 from collections.abc import Mapping
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -316,4 +317,9 @@ def _path(name: str, environ: Mapping[str, str]) -> Path:
 
 def _write(path: Path, text: str) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
-    write_durably(path, text.encode())
+    with ExitStack() as held:
+        with suppress(OSError):  # some file systems cannot lock a folder
+            folder = os.open(path.parent, os.O_RDONLY)
+            held.callback(os.close, folder)
+            fcntl.flock(folder, fcntl.LOCK_EX)  # other commands use the same partial file
+        write_durably(path, text.encode())

@@ -1,6 +1,7 @@
 """Which cluster is meant, where several are known."""
 
 import shutil
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
 
@@ -444,3 +445,10 @@ def test_a_name_that_cannot_be_is_refused_before_a_key_is_made(
 ) -> None:
     result = CliRunner().invoke(main, ["init", *words])
     assert (result.exit_code, list(home.rglob("*.pem"))) == (2, [])
+
+
+def test_two_commands_can_write_one_context_at_once(tmp_path: Path) -> None:
+    environ = {"XDG_CONFIG_HOME": str(tmp_path)}
+    with ThreadPoolExecutor(4) as commands:
+        list(commands.map(lambda _: save(a_context("prod"), environ), range(40)))
+    assert all_contexts(environ) == [a_context("prod")]
