@@ -178,6 +178,7 @@ class Keeper:
         own = [one.host for one in found if isinstance(one, NeedCertificate) and one.source == OWN]
         if own:
             yield "own", partial(self._sign, own[:SIGNED_MAX])
+        has_proxy = bool(found) and self._proxies.in_force(0) is not None
         for need in found:
             match need:
                 case NeedAuthority():
@@ -185,7 +186,9 @@ class Keeper:
                 case NeedAccount():
                     yield need, partial(self._make_account, need)
                 case NeedCertificate() if need.source != OWN and not self._was_just_had(need):
-                    yield need, partial(self._order, need)
+                    one = self._state.certificates.get(need.host)
+                    if has_proxy or one is None or not one.failures:  # each failure adds to a pause
+                        yield need, partial(self._order, need)
 
     def _issuer(self) -> str:
         """The directory that signs for public names from now on, or OWN."""

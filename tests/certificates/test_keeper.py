@@ -302,6 +302,19 @@ def test_without_a_proxy_nothing_is_proved() -> None:
     assert scene.acme.fetched == []
 
 
+def test_a_certificate_is_ordered_at_once_when_proxies_return_after_hours() -> None:
+    scene = Scene(directory_is_set=True, has_proxy=False)
+
+    async def story() -> None:
+        await scene.declare(HOST)
+        await asyncio.sleep(10_000)
+        scene.has_proxy = True
+        await asyncio.sleep(10)
+
+    play(scene, story)
+    assert (scene.of().source, scene.of().message) == (scene.acme.directory, "")
+
+
 def test_a_leader_that_loses_leadership_in_the_middle_is_harmless() -> None:
     """The proxies never take the routes here: the conversation is in the middle for ever."""
     scene = Scene(directory_is_set=True, has_proxy=False)
