@@ -11,7 +11,7 @@ from cli.formatting import coloured
 from cli.output import document_option, listing, print_document
 from cli.safe_output import outlast_readers
 from cli.scope import Scope, confirm, finish, timeout_option, with_scope, yes_option
-from cli.screen import Screen
+from cli.screen import Screen, note
 from cli.server_places import as_recorded
 from cli.server_votes import answering, check_removal, consequence, is_needed, may_fail
 from cli.tables import table
@@ -137,6 +137,8 @@ def replace(scope: Scope, *, old: str, new: str, yes: bool, timeout: float) -> N
         )
     if old == chosen.name:
         _check_address(view, chosen)
+    elif gone is None:  # a typing error looks like a repeated command
+        note(f"note: there is no server {old!r} now, so none is removed; see `orbctl server list`")
     if gone is None and not begun:  # an earlier attempt may have removed it
         confirm(f"{old} is not a server now; it is added at {chosen.place.client}.", yes=yes)
     if gone is not None and not (begun and old == chosen.name):

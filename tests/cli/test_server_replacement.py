@@ -213,3 +213,12 @@ def test_the_only_voter_is_refused_without_a_question(orbctl: Orbctl, cluster: F
     result = orbctl("server", "remove", "s1")
     assert (result.exit_code, changes(cluster)) == (1, [])
     assert "s1 is the only server with a vote" in result.stderr
+
+
+def test_a_repeated_replacement_says_that_it_removes_no_server(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    cluster.status = with_learner(300, behind=0)
+    result = orbctl("server", "replace", "s33", S4, "-y")
+    said = "note: there is no server 's33' now, so none is removed; see `orbctl server list`"
+    assert (result.exit_code, result.stderr.splitlines()[0]) == (0, said)
