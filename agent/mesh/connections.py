@@ -143,6 +143,20 @@ async def forget(old: Sequence[Stale], services: IPv4Network, commands: Commands
                 await commands.run(PROGRAM, "-D", "-p", *kind, *which)
 
 
+async def forget_untranslated(plan: Plan, commands: Commands) -> None:
+    """Make the kernel forget UDP connections to services that began while the table was missing.
+    They lead to no task, and each further packet keeps them."""
+    balanced = {one.address for one in plan.services if one.by_kernel}
+    if not balanced:
+        return
+    with contextlib.suppress(MeshFailure):  # `conntrack` is optional
+        listed = await commands.run(
+            PROGRAM, "-L", "-p", "udp", "--orig-dst", str(plan.service_range)
+        )
+        found = sorted(balanced.intersection(one.task for one in connections(listed)))
+        await forget([Stale(one, one) for one in found], plan.service_range, commands)
+
+
 def lost(old: Plan, new: Plan) -> Sequence[IPv4Network]:
     """The blocks of machines that the servers have just declared lost, or on which they have now
     given up a database too."""

@@ -54,6 +54,8 @@ class Firewall:
         """The ranges for which the rule of older agents was removed."""
         self._former: set[tuple[str, ...]] = set()
         """The engine's rules for earlier ranges that may still be there."""
+        self.times_made = 0
+        """How often the table was applied as a whole. It may have been missing before."""
 
     def note_former(self, ranges: Iterable[IPv4Network], services: IPv4Network) -> None:
         """Note the ranges of an earlier plan. Their rules go once those of the next one are there:
@@ -77,6 +79,7 @@ class Firewall:
         if before is None or not await self._change_to(table, before):
             table = await asyncio.to_thread(table_of, plan)
             await self._replace(table)
+            self.times_made += 1
         if before is None or before.chains.keys() != table.chains.keys():
             self._outline = await self._shown(table.name)
         self._in_force = table

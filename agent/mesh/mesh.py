@@ -14,7 +14,7 @@ from typing import Final
 
 from agent.mesh import wireguard
 from agent.mesh.commands import Commands, MeshFailure, SystemCommands
-from agent.mesh.connections import end_connections, forget, lost, stale
+from agent.mesh.connections import end_connections, forget, forget_untranslated, lost, stale
 from agent.mesh.delivery import Delivery
 from agent.mesh.firewall import Firewall, Forwarding
 from agent.mesh.ownership import Sole, recall, remember
@@ -81,6 +81,8 @@ class Mesh:
         """The plan whose firewall rules are in force."""
         self._cleaned: Plan | None = None
         """The plan for which connections to former tasks were ended last."""
+        self._tables_cleaned = 0
+        """How often the firewall had made its table by then."""
         self._checked_at = clock.monotonic()
         """When all of the network was last compared with the plan."""
         self._key = ""
@@ -145,6 +147,9 @@ class Mesh:
     async def _end_old_connections(self) -> None:
         """End connections to tasks and machines that the plan no longer has. The firewall must have
         the new rules first, or the next packet would lead to the old task again."""
+        if self._plan is not None and self._tables_cleaned != self._firewall.times_made:
+            self._tables_cleaned = self._firewall.times_made
+            await forget_untranslated(self._plan, self._commands)
         before, self._cleaned = self._cleaned, self._in_force
         if before is None or self._in_force is None or before is self._in_force:
             return

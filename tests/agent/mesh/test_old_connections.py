@@ -19,6 +19,7 @@ class Busy(Programs):
     def __init__(self) -> None:
         super().__init__(frozenset({"nft", "ip", "bridge", "wg", "wireguard-go"}))
         self.is_held = False
+        self.listed = ""
         self.forgotten: list[str] = []
 
     async def run(self, *words: str, text: str = "") -> str:  # noqa: ARG002 - only the program counts
@@ -28,7 +29,7 @@ class Busy(Programs):
             raise MeshFailure("there is no such interface")
         if words[:2] == ("conntrack", "-D") and "udp" in words:
             self.forgotten.append(words[-1])
-        return ""
+        return self.listed if words[:2] == ("conntrack", "-L") else ""
 
 
 class NoEngine:
@@ -71,3 +72,24 @@ def test_callers_leave_a_former_task_once_the_firewall_could_be_changed(
         mesh._sole.release()
 
     asyncio.run(main())
+
+
+def test_datagrams_that_were_first_sent_without_the_table_find_a_task(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("os.geteuid", lambda: 0)
+    programs, service = Busy(), a_service(SHOP, "shop", shop_task(1))
+    programs.listed = "".join(
+        f"udp 17 29 src={shop_task(2)} dst={service.address} sport=4000 dport=53 [UNREPLIED] "
+        f"src={answering} dst={shop_task(2)} sport=53 dport=4000 mark=0 use=1\n"
+        for answering in (shop_task(1), service.address)
+    )
+
+    async def main() -> None:
+        mesh = OnlyRules(tmp_path, another_cluster(), SystemClock(), NoEngine(), programs)
+        for version in (1, 2):  # only the first one makes the table
+            await mesh.put(a_plan(1, version=version, services=(service,)))
+        mesh._sole.release()
+
+    asyncio.run(main())
+    assert programs.forgotten == [str(service.address)]
