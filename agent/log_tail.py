@@ -79,8 +79,7 @@ class Tail:
     def _next(self) -> list[Written]:
         lines = self._some()
         if not lines and (newer := open_after(self._path, self._open)) is not None:
-            lines = self._some()  # written just before the file was renamed
-            if lines or self._can_stay(newer):
+            if lines := self._some():  # written just before the file was renamed
                 newer.close()
                 return lines
             self.has_gap |= self._is_overtaken(newer)
@@ -93,13 +92,6 @@ class Tail:
         if self._open is not None:
             self._open.close()
             self._open = None
-
-    def _can_stay(self, newer: IO[bytes]) -> bool:
-        """Whether the open file still exists, and the newest one after it is empty. A position in
-        an empty file has no mark, so a restart would not find it again."""
-        if self._open is None or newer.name != str(self._path):
-            return False
-        return os.fstat(self._open.fileno()).st_nlink > 0 and not os.fstat(newer.fileno()).st_size
 
     def _is_overtaken(self, newer: IO[bytes]) -> bool:
         """Whether the open file is deleted, and the next one has been rotated too."""

@@ -596,22 +596,6 @@ def test_a_newer_file_with_the_same_inode_does_not_hide_older_ones(
     )
 
 
-def test_a_restart_beside_an_empty_newest_file_repeats_nothing(
-    tmp_path: Path, a_tail: Make
-) -> None:
-    path = tmp_path / "output.log"
-    (tmp_path / "output.log.1").write_text(stored("sent"))
-    path.touch()
-    tail = a_tail(path)
-    assert texts([*tail.read(), *tail.read()]) == ["sent"]
-
-    again = a_tail(path, tail.place)
-    before = again.read()
-    path.write_text(stored("new"))
-
-    assert (before, texts(again.read()), again.has_gap) == ([], ["new"], False)
-
-
 def test_the_last_words_of_a_task_that_is_removed_are_sent(tmp_path: Path) -> None:
     (tmp_path / "forwarded.json").write_text("{}")
     path, collector = tmp_path / "1.log", Kept()
