@@ -1,13 +1,16 @@
 """What a change of some services also does to the others of their app."""
 
 import sys
-from typing import TYPE_CHECKING, cast
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final, cast
 
 from cli.finished_tools import followers
 from cli.kept_services import finished_services
 from cli.queries import Query
+from cli.repeated_work import repeated_by_undo
 from cli.scope import confirm
 from cli.screen import note
+from orb.errors import OrbError
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -15,10 +18,12 @@ if TYPE_CHECKING:
     from cli.client import Client
     from orb.cluster import RolloutView
 
+PLAN_WITHIN_S: Final = 10.0
+
 
 def ask_or_warn_of(said: str, *, yes: bool) -> None:
     """Ask on a terminal, unless *said* is empty. Raises Declined."""
-    if said and sys.stdin.isatty():
+    if said and sys.stdin.isatty() and sys.stderr.isatty():  # else nobody may see the question
         confirm(f"{said}.", yes=yes)
     elif said:  # no refusal: scripts for the released commands pass no -y
         note(f"warning: {said}")
@@ -40,6 +45,23 @@ async def what_resumes(
         f"this also resumes the paused release {paused[0].release} of {app}{what}; if that is "
         f"bad, undo it (`orbctl rollout history {app}` shows the releases)"
     )
+
+
+async def what_is_scaled_back(
+    client: "Client", environment: str, app: str, number: int | None, *, with_secrets: bool
+) -> str:
+    """A message if an undo of the whole app gives finished work its replicas back; else empty. It
+    does not wait for long, because an undo is urgent: the answer of the servers names it too."""
+    import asyncio
+
+    with suppress(OrbError, TimeoutError):
+        async with asyncio.timeout(PLAN_WITHIN_S):
+            views = await client.services(Query(kind="services", environment=environment, app=app))
+            if any(view.ran_before for view in views):
+                plan = await client.plan_undo(environment, app, number, with_secrets=with_secrets)
+                started = {one.service for one in plan.replicas if one.verb != "remove"}
+                return repeated_by_undo(view for view in views if view.name in started)
+    return ""
 
 
 async def what_runs_again(

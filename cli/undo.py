@@ -19,7 +19,7 @@ from cli.queries import Query, Unsupported
 from cli.rollout import check_expected
 from cli.scope import Scope, timeout_option, with_scope
 from cli.screen import note
-from cli.side_effects import ask_or_warn_of, what_resumes, what_runs_again
+from cli.side_effects import ask_or_warn_of, what_is_scaled_back, what_resumes, what_runs_again
 from cli.undo_questions import Target, ask_or_warn, refuse_after_failed_apply, target_of
 from orb.errors import Conflict, InvalidInput, NotFound, OrbError
 
@@ -57,7 +57,8 @@ NOT_YET: Final = "nothing is undone until the images are there, and Ctrl-C cance
     is_flag=True,
     help=(
         "Do not ask. Undo asks only right after an undo, an automatic rollback or a changed "
-        "secret, and before it stops a database that a rollback has kept."
+        "secret, before it stops a database that a rollback has kept, and before it repeats "
+        "finished work that was scaled to 0."
     ),
 )
 @no_fetch_option
@@ -108,6 +109,7 @@ def undo(
     async def work(client: "Client") -> None:
         seconds = None if detach else timeout
         await _mind_other_services(client, environment, target, seconds, yes=yes)
+        await _mind_finished_work(client, scope, target, number, secrets=with_secrets, yes=yes)
         late = not no_fetch and await _fetch(client, scope, target, number, secrets=with_secrets)
         seen = target.current.number if target.current and (number is None or late) else expected
         with _too_old_for(target.services), _explain_overtaken(target):
@@ -123,6 +125,16 @@ def undo(
         await report_and_wait(client, environment, [applied], seconds, output)
 
     scope.run(work)
+
+
+async def _mind_finished_work(
+    client: "Client", scope: Scope, target: Target, number: int | None, *, secrets: bool, yes: bool
+) -> None:
+    """Ask if finished work gets its replicas back. An undo of some services keeps their numbers."""
+    if not target.services:
+        environment, app = scope.environment, target.app
+        said = await what_is_scaled_back(client, environment, app, number, with_secrets=secrets)
+        ask_or_warn_of(said, yes=yes)
 
 
 async def _mind_other_services(

@@ -8,7 +8,6 @@ from typing import Final, NamedTuple
 from controlplane.api.look import Look
 from controlplane.api.replicas import main_task, message_of, number_of, state_word
 from controlplane.state.former_revisions import data_of, is_off
-from controlplane.state.idle_work import ran_before
 from controlplane.state.release_tasks import has_completed
 from controlplane.state.tables import Service, State, Task
 from orb.errors import Conflict, InvalidInput, NotFound
@@ -227,7 +226,7 @@ def _without_replicas(state: State, service: Service) -> Conflict:
     users = (one for one in sharers if not (is_off(one.spec) or has_completed(state, one)))
     name = f"{app.app}.{service.key.service}"
     remedy = f"`orbctl scale {name}=1` starts one"
-    if ran_before(state, service):
+    if service.ran_before:
         remedy += ", and it then does its work again"
     if user := next((one.key.service for one in users if one is not service), ""):
         remedy += f". {user} writes to its data: do that only if both may write at once"

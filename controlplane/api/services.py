@@ -32,7 +32,6 @@ from controlplane.routing.derive import names_of
 from controlplane.state.former_folders import without_name
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.homes import is_spare_without_node
-from controlplane.state.idle_work import ran_before
 from controlplane.state.last_tasks import has_completed_work, is_success
 from controlplane.state.replicas import limits_attempts
 from controlplane.state.service_addresses import address_of
@@ -100,7 +99,7 @@ def service_view(look: Look, service: Service) -> ServiceView:
         keeps=without_name(service),
         failed=count.failed,
         displaced=look.displaced_by(service.key),
-        ran_before=ran_before(look.state, service),
+        ran_before=service.ran_before,
     )
 
 

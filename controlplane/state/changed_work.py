@@ -5,8 +5,9 @@ from collections.abc import Container, Iterable
 from dataclasses import replace
 from typing import Final
 
-from controlplane.state import diffs, externals, release_tasks
+from controlplane.state import diffs, externals, indexes, release_tasks
 from controlplane.state.former_revisions import is_off
+from controlplane.state.last_tasks import has_completed_work
 from controlplane.state.tables import Release, Service, State
 from orb.colocation import joined_by
 from orb.combined_specs import limited, needed_by
@@ -32,6 +33,20 @@ def remember(state: State, made: Release, before: Iterable[Service]) -> None:
     if names:
         kept = state.releases[made.app]
         kept[made.number] = replace(kept[made.number], changed_work=names)
+
+
+def note_scaled_away(state: State, old: Service | None) -> None:
+    """Note whether the service, which was *old* before a release, is completed work without
+    replicas now."""
+    if old is None or state.rules < RUNS_ONCE_RULES:
+        return
+    now = state.services[old.key]
+    each = (state.tasks_in(one.key) for one in state.replicas_in(old.key))
+    ends = (has_completed_work(old.spec, tasks[-1]) for tasks in each if tasks)
+    is_idle = is_off(now.spec) and not is_server(now.spec)
+    ran = is_idle and (old.ran_before if is_off(old.spec) else any(ends))
+    if ran != now.ran_before:
+        indexes.put_service(state, replace(now, ran_before=ran))
 
 
 def left_out(state: State, then: Release, spec: AppSpec) -> AppSpec:

@@ -7,16 +7,14 @@ must stay as it is instead: another run may empty a database.
 from typing import Final
 
 from controlplane.state import release_tasks
-from controlplane.state.changed_work import is_server
-from controlplane.state.finishing import WORKER_AFTER_MS, may_still_finish
-from controlplane.state.former_revisions import is_off, is_outgoing
-from controlplane.state.last_tasks import ended_by_itself, has_completed_work, has_succeeded
+from controlplane.state.finishing import WORKER_AFTER_MS
+from controlplane.state.former_revisions import is_outgoing
+from controlplane.state.last_tasks import ended_by_itself, has_succeeded
 from controlplane.state.one_time_tasks import is_tied, may_listen
 from controlplane.state.tables import Service, State, Task
 from orb.ids import ServiceKey
-from orb.lifecycle import Desired, ReleaseStatus
-from orb.one_time_work import awaited, looks_like_work
-from orb.spec import Condition
+from orb.lifecycle import Desired
+from orb.one_time_work import looks_like_work
 
 STAYS_IDLE_RULES: Final = 3
 """Since these rules, such work keeps its spec and gets no task."""
@@ -52,25 +50,6 @@ def has_run_and_is_idle(state: State, service: Service) -> bool:
     """Whether it is such work, and has had a task."""
     has_run = any(state.tasks_in(one.key) for one in state.replicas_in(service.key))
     return has_run and is_idle_work(state, service)
-
-
-def ran_before(state: State, service: Service) -> bool:
-    """Whether it is work that has completed and was then scaled to 0. Its tasks are deleted with
-    their node: a release that ran it and is done must then show that."""
-    spec, app = service.spec, service.key.owner
-    if not is_off(spec) or is_server(spec):
-        return False
-    each = (state.tasks_in(one.key) for one in state.replicas_in(service.key))
-    if last := [tasks[-1] for tasks in each if tasks]:
-        return any(has_completed_work(spec, task) for task in last)
-    current = state.releases[app][state.apps[app].release].spec.services
-    is_awaited = spec.name in awaited(current, Condition.COMPLETED)
-    if not (
-        spec.is_job or is_awaited or may_still_finish(service) or looks_like_work(current, spec)
-    ):
-        return False
-    done = (one.spec for one in state.releases[app].values() if one.status is ReleaseStatus.DONE)
-    return any(one.name == spec.name and one.replicas for then in done for one in then.services)
 
 
 def stays_idle(state: State, service: Service) -> bool:

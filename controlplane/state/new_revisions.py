@@ -4,6 +4,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from controlplane.state import (
+    changed_work,
     externals,
     finishing,
     indexes,
@@ -67,13 +68,12 @@ def put(state: State, stamp: Stamp, made: Release, spec: ServiceSpec, origin: Or
         return
     done = () if old is None or restarts else release_tasks.that_stay(state, old, spec, made.spec)
     if old is not None and (done or old.spec.task.runs_as(spec.task)) and not restarts:
-        rollout = carried_over(old, spec, stamp.now)
         service = changed(
             old,
             spec=spec,
             release=made.number,
             trace=stamp.trace,
-            rollout=rollout,
+            rollout=carried_over(old, spec, stamp.now),
             may_finish=finishes,
         )
         if done:
@@ -115,6 +115,7 @@ def put(state: State, stamp: Stamp, made: Release, spec: ServiceSpec, origin: Or
         indexes.put_service(state, service_addresses.settle(state, service, made.spec))
         replicas.forgive(state, key)
     _change_nodes(state, key, old, spec)
+    changed_work.note_scaled_away(state, old)
 
 
 def _restores_good(state: State, made: Release, spec: ServiceSpec) -> bool:

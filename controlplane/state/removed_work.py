@@ -164,8 +164,11 @@ def notes(state: State, then: Release, spec: AppSpec, named: _Named) -> Iterator
         if not is_off(known[name]):
             yield f"{name} runs again, although it had ended before it was removed"
     for name in sorted(known.keys() - named.keys()):
+        service = state.services.get(ServiceKey(*then.app, name))
         if changed_work.would_repeat(state, then, known[name]):
             yield f"{name} runs again in its former version, although that had completed"
+        elif service is not None and service.ran_before and not is_off(known[name]):
+            yield f"{name} runs again, although it had completed before it was scaled to 0"
     for name in _missing(then, spec):
         number = _last_with(state, then, name).number
         others = sorted(set(needed_by([name], diffs.by_name(then.spec))) - known.keys() - {name})

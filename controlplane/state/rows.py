@@ -119,6 +119,9 @@ class Service:
     untried_after: int = 0
     """The release to which it returns if its version, which no node could try, fails; 0 if there is
     none (controlplane.state.untried). Since rules 3."""
+    ran_before: bool = False
+    """Whether it is work that had completed when it was scaled to 0. Its tasks do not tell for
+    long: they are deleted with their node. Since rules 3."""
 
     @property
     def is_open(self) -> bool:

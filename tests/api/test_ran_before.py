@@ -6,14 +6,16 @@ import pytest
 
 from controlplane.api.look import Filter
 from controlplane.api.services import services
-from controlplane.state.commands import ScaleService
+from controlplane.state.commands import ScaleService, UndoRelease
 from controlplane.state.indexes import drop_task
-from orb.ids import ServiceKey
+from orb.ids import AppKey, ServiceKey
 from orb.lifecycle import TaskState
 from orb.work import Report
 from tests.api.looks import a_look
 from tests.api.test_one_time_work import JOB, PLAIN, TASK
+from tests.factories import a_service_spec
 from tests.reconcilers.settling import Toy
+from tests.reconcilers.test_lost_work import ON_FAILURE
 
 
 def reported(toy):
@@ -45,13 +47,23 @@ def test_completed_work_is_reported_while_it_has_no_replica(spec):
     assert seen == [False, True, False]
 
 
-@pytest.mark.parametrize(("spec", "ends"), [(JOB, True), (TASK, True), (PLAIN, False)])
-def test_its_release_shows_it_when_the_tasks_are_gone_with_their_node(spec, ends):
+@pytest.mark.parametrize("ends", [True, False])
+@pytest.mark.parametrize("spec", [JOB, TASK, replace(PLAIN, restart=ON_FAILURE)])
+def test_it_is_known_after_its_tasks_are_gone_and_it_has_changed(spec, ends):
     toy = after_its_run(spec, ends=ends)
     scale(toy, 0)
     for task in list(toy.state.tasks.values()):
         drop_task(toy.state, task)
+    other = a_service_spec("work", image="work:2").task
+    toy.apply_app(replace(spec, replicas=0, task=other))
     assert reported(toy) == [ends]
+
+
+def test_an_undo_of_the_scaling_says_that_it_runs_again():
+    toy = after_its_run(JOB)
+    scale(toy, 0)
+    answer = toy.do(UndoRelease(app=AppKey("default", "shop")))
+    assert "work runs again, although it had completed before it was scaled to 0" in answer.details
 
 
 @pytest.mark.parametrize("spec", [JOB, TASK, PLAIN, replace(JOB, replicas=0)])

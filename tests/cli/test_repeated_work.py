@@ -5,6 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from orb.cluster import PlannedReplica
 from orb.manifest import load
 from orb.v1 import types_pb2
 from orb.wire import to_message
@@ -21,6 +22,8 @@ volumes: {data: {}, dumps: {}}
 """
 OFF = MANIFEST.replace("replicas: 1", "replicas: 0")
 MOVED = MANIFEST.replace("data:/", "new:/").replace("{data:", "{new:")
+BOUND = MANIFEST.replace('"data:', '"/srv/a:')
+DEVICE = "{driver_opts: {type: none, o: bind, device: /srv/b}}"
 DONE = a_service_view("restore", desired=1, running=0, ready=1, completed=1, ports=())
 AT_ZERO = replace(DONE, desired=0, ready=0, completed=0, ran_before=True)
 SAID = (
@@ -53,6 +56,10 @@ def change(cluster, home):
         (OFF, AT_ZERO, MANIFEST, True),
         (MANIFEST, DONE, MOVED, True),
         (MANIFEST, DONE, MANIFEST.replace("data: {}", "data: {name: other}"), True),
+        (MANIFEST, DONE, MANIFEST.replace("data: {}", f"data: {DEVICE}"), True),
+        (MANIFEST, DONE, MANIFEST.replace("dumps:ro", "dumps"), True),
+        (BOUND, DONE, BOUND.replace("/srv/a", "/srv/b"), True),
+        (BOUND, DONE, BOUND.replace("db:1", "db:2"), False),
         (OFF, AT_ZERO, OFF, False),
         (OFF, replace(AT_ZERO, ran_before=False), MANIFEST, False),
         (MANIFEST, DONE, MANIFEST.replace("db:1", "db:2"), False),
@@ -64,6 +71,10 @@ def change(cluster, home):
         "scaled back",
         "other key",
         "other name",
+        "other device",
+        "begins to write",
+        "other folder",
+        "same folder",
         "stays off",
         "has never run",
         "new version",
@@ -86,13 +97,17 @@ def test_a_script_gets_a_warning_and_goes_on(
     [
         (("apply", "-d"), "Apply", "remove it from the manifest"),
         (("scale", "-d", "shop.restore=1"), "Scale", "leave it at 0"),
+        (("undo", "-d", "shop", "1"), "Undo", "name the services to undo, or use `orbctl scale`"),
     ],
 )
 def test_a_person_is_asked(orbctl, cluster, change, monkeypatch, *, command, method, remedy):
-    terminal = SimpleNamespace(stdin=SimpleNamespace(isatty=lambda: True))
+    stream = SimpleNamespace(isatty=lambda: True)
+    terminal = SimpleNamespace(stdin=stream, stderr=stream)
     for module in ("cli.side_effects", "cli.scope"):
         monkeypatch.setattr(f"{module}.sys", terminal)
     change(OFF, AT_ZERO, MANIFEST)
+    start = PlannedReplica(name="restore/1", service="restore", verb="create")
+    cluster.plan = replace(cluster.plan, replicas=(start,))
     outcomes = []
     for more, answer in (((), "n\n"), ((), "y\n"), (("-y",), "")):
         result = orbctl(*command, *more, given=answer)
@@ -104,4 +119,18 @@ def test_a_person_is_asked(orbctl, cluster, change, monkeypatch, *, command, met
 def test_scaling_it_to_0_again_needs_no_warning(orbctl, change):
     change(OFF, AT_ZERO, OFF)
     result = orbctl("scale", "-d", "shop.restore=0")
+    assert (result.exit_code, result.stderr) == (0, "")
+
+
+def test_a_question_that_nobody_would_see_is_a_warning(orbctl, change, monkeypatch):
+    keyboard, file = SimpleNamespace(isatty=lambda: True), SimpleNamespace(isatty=lambda: False)
+    monkeypatch.setattr("cli.side_effects.sys", SimpleNamespace(stdin=keyboard, stderr=file))
+    change(OFF, AT_ZERO, OFF)
+    result = orbctl("scale", "-d", "shop.restore=1")
+    assert (result.exit_code, result.stderr) == (0, f"warning: {SAID}leave it at 0\n")
+
+
+def test_an_undo_that_leaves_it_at_0_needs_no_warning(orbctl, change):
+    change(OFF, AT_ZERO, OFF)
+    result = orbctl("undo", "-d", "shop", "1")
     assert (result.exit_code, result.stderr) == (0, "")

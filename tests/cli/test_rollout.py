@@ -227,7 +227,8 @@ def test_a_person_is_asked_before_the_steps_of_other_services_are_approved(
     answer: str,
     then: tuple[int, int],
 ) -> None:
-    terminal = SimpleNamespace(stdin=SimpleNamespace(isatty=lambda: True))
+    stream = SimpleNamespace(isatty=lambda: True)
+    terminal = SimpleNamespace(stdin=stream, stderr=stream)
     for module in ("cli.side_effects", "cli.scope"):
         monkeypatch.setattr(f"{module}.sys", terminal)
     cluster.rollouts = [WEB_STEP, replace(WEB_STEP, service="pay")]
