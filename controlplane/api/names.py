@@ -226,7 +226,7 @@ def _without_replicas(state: State, service: Service) -> Conflict:
     users = (one for one in sharers if not (is_off(one.spec) or has_completed(state, one)))
     name = f"{app.app}.{service.key.service}"
     remedy = f"`orbctl scale {name}=1` starts one"
-    if service.ran_before:
+    if service.would_run_again:
         remedy += ", and it then does its work again"
     if user := next((one.key.service for one in users if one is not service), ""):
         remedy += f". {user} writes to its data: do that only if both may write at once"

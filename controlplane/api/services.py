@@ -99,7 +99,7 @@ def service_view(look: Look, service: Service) -> ServiceView:
         keeps=without_name(service),
         failed=count.failed,
         displaced=look.displaced_by(service.key),
-        ran_before=service.ran_before,
+        ran_before=service.would_run_again,
     )
 
 

@@ -37,14 +37,13 @@ def remember(state: State, made: Release, before: Iterable[Service]) -> None:
 
 def note_scaled_away(state: State, old: Service | None) -> None:
     """Note whether the service, which was *old* before a release, is completed work without
-    replicas now."""
+    replicas now. The note outlasts a scaling back, which may be cancelled in time."""
     if old is None or state.rules < RUNS_ONCE_RULES:
         return
     now = state.services[old.key]
     each = (state.tasks_in(one.key) for one in state.replicas_in(old.key))
     ends = (has_completed_work(old.spec, tasks[-1]) for tasks in each if tasks)
-    is_idle = is_off(now.spec) and not is_server(now.spec)
-    ran = is_idle and (old.ran_before if is_off(old.spec) else any(ends))
+    ran = not is_server(now.spec) and (old.ran_before or (is_off(now.spec) and any(ends)))
     if ran != now.ran_before:
         indexes.put_service(state, replace(now, ran_before=ran))
 

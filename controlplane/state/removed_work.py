@@ -35,6 +35,7 @@ def remember(state: State, number: int, service: Service) -> None:
     kept = state.releases[service.key.owner]
     then = kept.get(kept[number].restores)
     has_ended = release_tasks.has_completed(state, service) or has_run_and_is_idle(state, service)
+    has_ended |= service.would_run_again
     if has_ended or (then is not None and _was_changed(state, then, service.key.service)):
         names = (*kept[number].removed_work, service.key.service)
         kept[number] = replace(kept[number], removed_work=names)
@@ -167,7 +168,7 @@ def notes(state: State, then: Release, spec: AppSpec, named: _Named) -> Iterator
         service = state.services.get(ServiceKey(*then.app, name))
         if changed_work.would_repeat(state, then, known[name]):
             yield f"{name} runs again in its former version, although that had completed"
-        elif service is not None and service.ran_before and not is_off(known[name]):
+        elif service is not None and service.would_run_again and not is_off(known[name]):
             yield f"{name} runs again, although it had completed before it was scaled to 0"
     for name in _missing(then, spec):
         number = _last_with(state, then, name).number

@@ -120,8 +120,13 @@ class Service:
     """The release to which it returns if its version, which no node could try, fails; 0 if there is
     none (controlplane.state.untried). Since rules 3."""
     ran_before: bool = False
-    """Whether it is work that had completed when it was scaled to 0. Its tasks do not tell for
-    long: they are deleted with their node. Since rules 3."""
+    """Whether it is work that had completed when it was once scaled to 0. Its tasks do not tell
+    for long: they are deleted with their node. Since rules 3."""
+
+    @property
+    def would_run_again(self) -> bool:
+        """Whether it is such work, and has no replicas now."""
+        return self.ran_before and not (self.spec.replicas or self.spec.is_global)
 
     @property
     def is_open(self) -> bool:

@@ -59,6 +59,29 @@ def test_it_is_known_after_its_tasks_are_gone_and_it_has_changed(spec, ends):
     assert reported(toy) == [ends]
 
 
+def test_it_is_known_after_a_scaling_back_that_was_cancelled_in_time():
+    toy = after_its_run(JOB)
+    scale(toy, 0)
+    toy.behaviour = lambda _: None
+    for count in (1, 0):
+        scale(toy, count)
+    assert reported(toy) == [True]
+
+
+def test_an_undo_leaves_it_out_after_its_removal_although_its_tasks_were_gone():
+    toy, web = after_its_run(JOB), a_service_spec()
+    toy.behaviour = lambda _: None
+    toy.apply_app(JOB, web)
+    toy.run(60, step_ms=2_000)
+    scale(toy, 0)
+    for task in list(toy.state.tasks.values()):
+        drop_task(toy.state, task)
+    toy.apply_app(web)
+    toy.run(60, step_ms=2_000)
+    toy.do(UndoRelease(app=AppKey("default", "shop"), to=2))
+    assert [key.service for key in toy.state.services] == ["web"]
+
+
 def test_an_undo_of_the_scaling_says_that_it_runs_again():
     toy = after_its_run(JOB)
     scale(toy, 0)
