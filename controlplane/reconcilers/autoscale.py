@@ -11,7 +11,7 @@ from controlplane.reconcilers.survey import Survey
 from controlplane.state.choices import CALLED, IDLE, ChooseReplicas
 from controlplane.state.homes import absent_numbers
 from controlplane.state.scaling import FEWER_THAN_MIN_RULES, followers_of, objection, why_one_stays
-from controlplane.state.tables import Service
+from controlplane.state.tables import Release, Service
 from orb.autoscale import Autoscale
 from orb.lifecycle import ReleaseStatus
 from orb.spec import REPLICAS_MAX
@@ -79,6 +79,13 @@ def _by_load(
         )
 
 
+def _has_failed(release: Release | None, service: Service) -> bool:
+    """Whether its version has failed and stays. Without replicas it would count as recovered."""
+    if release is None:
+        return False
+    return release.status is ReleaseStatus.FAILED and service.revision == release.number
+
+
 def _situation(
     survey: Survey, service: Service, autoscale: Autoscale, workload: Workload
 ) -> Situation:
@@ -89,7 +96,7 @@ def _situation(
     most = autoscale.most if workload.most is None else workload.most
     if not least and why_one_stays(service.spec, followers_of(survey.state, service)):
         least = 1
-    if not workload.can_wake:
+    if not workload.can_wake or (replicas and _has_failed(release, service)):
         least = max(1, least)
     # Limits that were evaluated before the newest release may exceed those that it allows.
     least, most = autoscale.bounded(least), autoscale.bounded(most)

@@ -319,16 +319,23 @@ def _failures(
         if service.spec.update.failure_action is FailureAction.CONTINUE:
             if failing and is_in_steps(service) and len(failing) >= wanted_new(survey, service):
                 yield service, why_failed(release, failing[0])  # no replica is left to go on with
+            elif is_in_steps(service):
+                yield from _by_gate(survey, release, service)
         elif failing and len(failing) > may_fail(survey, service):
             yield service, why_failed(release, failing[0])
         elif (why := judge_reach(survey, service).worse) and is_watched(
             survey.state, release, service
         ):
             yield service, Failure(f"{service.key.service}: {why}")
-        elif _is_measured(survey, release, service):
-            worse = judge_view(survey.view, service).worse
-            if worse:
-                yield service, Failure(f"{service.key.service}: {worse}")
+        else:
+            yield from _by_gate(survey, release, service)
+
+
+def _by_gate(
+    survey: Survey, release: Release, service: Service
+) -> Iterator[tuple[Service, Failure]]:
+    if _is_measured(survey, release, service) and (why := judge_view(survey.view, service).worse):
+        yield service, Failure(f"{service.key.service}: {why}")
 
 
 def _is_measured(survey: Survey, release: Release, service: Service) -> bool:

@@ -18,7 +18,7 @@ from controlplane.state.former_revisions import PROVEN_FIRST_RULES
 from controlplane.state.homes import data_home
 from controlplane.state.last_tasks import has_succeeded
 from controlplane.state.records import Cause
-from controlplane.state.shares import is_at_last_step
+from controlplane.state.shares import is_at_last_step, is_in_steps
 from controlplane.state.tables import Task
 from orb.colocation import VOLUMES_FROM, joined_by
 from orb.ids import Millis, NodeName, ReplicaKey, TaskId
@@ -264,8 +264,9 @@ def _has_had_its_time(survey: Survey, task: Task) -> bool:
 
 
 def _keeper(survey: Survey, place: Place) -> Task | None:
-    """The task that stays: of the ready ones that with the highest rank, then with the fewest
-    others of its service nearby, then the one that has been ready for longest."""
+    """The task that stays: of the ready ones that with the highest rank, then any but a failed
+    canary, then with the fewest others of its service nearby, then the one that has been ready for
+    longest."""
     serving = [task for task in place.wanted if may_replace(survey, task)]
     if not serving:
         return None
@@ -273,6 +274,9 @@ def _keeper(survey: Survey, place: Place) -> Task | None:
     equals = [task for task in serving if rank_of(survey, place, task) == best]
     if len(equals) == 1:
         return equals[0]
+    service = place.service
+    if is_in_steps(service) and survey.status_for(service) is ReleaseStatus.FAILED:
+        equals = [task for task in equals if task.revision != service.revision] or equals
     return min(equals, key=lambda each: (survey.crowd(each), each.ready_since or 0, each.id))
 
 
