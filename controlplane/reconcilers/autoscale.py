@@ -9,9 +9,10 @@ from controlplane.autoscale.targets import cpu_target, memory_target
 from controlplane.reconcilers.recovery_wait import most_after_recovery
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.choices import CALLED, IDLE, ChooseReplicas
+from controlplane.state.former_revisions import last_done
 from controlplane.state.homes import absent_numbers
 from controlplane.state.scaling import FEWER_THAN_MIN_RULES, followers_of, objection, why_one_stays
-from controlplane.state.tables import Release, Service
+from controlplane.state.tables import Release, Service, State
 from orb.autoscale import Autoscale
 from orb.lifecycle import ReleaseStatus
 from orb.spec import REPLICAS_MAX
@@ -79,11 +80,13 @@ def _by_load(
         )
 
 
-def _has_failed(release: Release | None, service: Service) -> bool:
-    """Whether its version has failed and stays. Without replicas it would count as recovered."""
-    if release is None:
+def _is_on_trial(state: State, release: Release | None, service: Service) -> bool:
+    """Whether the release has failed, and the service has changed since the last good one. Without
+    replicas it would count as recovered."""
+    if release is None or release.status is not ReleaseStatus.FAILED:
         return False
-    return release.status is ReleaseStatus.FAILED and service.revision == release.number
+    good = last_done(state, release.app, release.number)
+    return good is None or service.release > good.number
 
 
 def _situation(
@@ -96,7 +99,7 @@ def _situation(
     most = autoscale.most if workload.most is None else workload.most
     if not least and why_one_stays(service.spec, followers_of(survey.state, service)):
         least = 1
-    if not workload.can_wake or (replicas and _has_failed(release, service)):
+    if not workload.can_wake or (replicas and _is_on_trial(survey.state, release, service)):
         least = max(1, least)
     # Limits that were evaluated before the newest release may exceed those that it allows.
     least, most = autoscale.bounded(least), autoscale.bounded(most)

@@ -201,6 +201,8 @@ def _has_recovered(survey: Survey, release: Release) -> bool:
     )
     if not has_recovered or _has_unfinished_work(survey, release):
         return False
+    if any(_serves_worse(survey, release, one) for one in _judged_services(survey, release)):
+        return False
     return taken_room(survey, release) is None
 
 
@@ -316,26 +318,27 @@ def _failures(
     """The services with too many failed replicas, or whose new revision serves worse."""
     for service in services:
         failing = failed_replicas(survey, release, service)
-        if service.spec.update.failure_action is FailureAction.CONTINUE:
-            if failing and is_in_steps(service) and len(failing) >= wanted_new(survey, service):
-                yield service, why_failed(release, failing[0])  # no replica is left to go on with
-            elif is_in_steps(service):
-                yield from _by_gate(survey, release, service)
-        elif failing and len(failing) > may_fail(survey, service):
+        if failing and _are_too_many(survey, service, len(failing)):
             yield service, why_failed(release, failing[0])
-        elif (why := judge_reach(survey, service).worse) and is_watched(
-            survey.state, release, service
-        ):
+        elif why := _serves_worse(survey, release, service):
             yield service, Failure(f"{service.key.service}: {why}")
-        else:
-            yield from _by_gate(survey, release, service)
 
 
-def _by_gate(
-    survey: Survey, release: Release, service: Service
-) -> Iterator[tuple[Service, Failure]]:
-    if _is_measured(survey, release, service) and (why := judge_view(survey.view, service).worse):
-        yield service, Failure(f"{service.key.service}: {why}")
+def _are_too_many(survey: Survey, service: Service, failed: int) -> bool:
+    """Whether so many failed replicas end the release. With `continue`, they do only if none is
+    left to take the next step with."""
+    if service.spec.update.failure_action is FailureAction.CONTINUE:
+        return is_in_steps(service) and failed >= wanted_new(survey, service)
+    return failed > may_fail(survey, service)
+
+
+def _serves_worse(survey: Survey, release: Release, service: Service) -> str:
+    """How the requests of the new revision show that it is worse; empty if they do not."""
+    if service.spec.update.failure_action is FailureAction.CONTINUE and not is_in_steps(service):
+        return ""
+    if (why := judge_reach(survey, service).worse) and is_watched(survey.state, release, service):
+        return why
+    return judge_view(survey.view, service).worse if _is_measured(survey, release, service) else ""
 
 
 def _is_measured(survey: Survey, release: Release, service: Service) -> bool:

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
+from controlplane.autoscale.load import Workload
 from controlplane.clock_jumps import ClockJumps
 from controlplane.reconcilers import decide
 from controlplane.state import invariants
@@ -60,6 +61,7 @@ class Toy:
     """What the proxies have measured, as the test wants it."""
     used: Collection[SpecKey] = ()
     outages: Mapping[ServiceKey, Outage] = field(default_factory=dict)
+    workloads: Mapping[ServiceKey, Workload] = field(default_factory=dict)
     log: list[str] = field(default_factory=list)
     """Every command that was decided, by its kind."""
     checked: int = 0
@@ -116,6 +118,7 @@ class Toy:
                 traffic=self.traffic,
                 used=self.used,
                 outages=self.outages,
+                workloads=self.workloads,
             )
             decided = decide(view, self.now)
             self.log += [type(command).__name__ for command in decided]
