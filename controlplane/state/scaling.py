@@ -281,7 +281,8 @@ def why(choice: Choice) -> str:
         case "memory":
             return f"{_size(amount)} of memory used, target {_size(target)} per replica"
         case "latency":
-            return f"answers took {_number(amount)} ms, target {_number(target)} ms"
+            seen = f"answers took {_number(amount)} ms" if amount else "no answer was measured"
+            return f"{seen}, target {_number(target)} ms"
         case "lag":
             return f"{_number(amount)} waiting, target {_number(target)} per replica"
         case choices.IDLE:

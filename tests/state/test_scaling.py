@@ -6,7 +6,7 @@ import pytest
 
 from controlplane.state.choices import IDLE, Choice, ChooseReplicas
 from controlplane.state.commands import Applied, Refused, ScaleService, UndoRelease
-from controlplane.state.scaling import explained, that_stay
+from controlplane.state.scaling import explained, that_stay, why
 from controlplane.state.tables import State
 from orb.autoscale import Autoscale, Bounds, Lag
 from orb.ids import Millis
@@ -183,3 +183,11 @@ def test_a_scale_to_0_says_that_autoscaling_starts_the_service_again() -> None:
             "warning: a request or other load starts web again, unless you apply it with "
             "`replicas: 0` and without `x-orb.autoscale`"
         )
+
+
+@pytest.mark.parametrize(
+    ("amount", "seen"), [(0, "no answer was measured"), (20, "answers took 20 ms")]
+)
+def test_the_reason_names_only_a_latency_that_was_measured(amount, seen):
+    choice = Choice(at=NOW, old=4, metric="latency", amount=amount, target=300)
+    assert why(choice) == f"{seen}, target 300 ms"
