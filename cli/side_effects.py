@@ -13,7 +13,7 @@ from cli.screen import note
 from orb.errors import OrbError
 
 if TYPE_CHECKING:
-    from collections.abc import Collection
+    from collections.abc import Collection, Iterable
 
     from cli.client import Client
     from orb.cluster import RolloutView
@@ -32,18 +32,30 @@ def ask_or_warn_of(said: str, *, yes: bool) -> None:
 async def what_resumes(
     client: "Client", environment: str, app: str, replaced: "Collection[str]" = ()
 ) -> str:
-    """A message if the next release continues one that is paused; else empty. If it has *replaced*
-    the versions of some services, only the others count."""
+    """A message if the next release continues one that is paused or has failed; else empty. If it
+    has *replaced* the versions of some services, only the others count."""
     query = Query(kind="rollouts", environment=environment, app=app)
     views = cast("tuple[RolloutView, ...]", await client.get(query))
     paused = [view for view in views if view.status == "paused" and view.service not in replaced]
     held = ", ".join(view.service for view in paused if view.old or view.updated < view.desired)
     if not (held if replaced else paused):
-        return ""
+        return _what_is_retried(view for view in views if view.service not in replaced)
     what = f", and rolls out the new version of {held}" if held else ""
     return (
         f"this also resumes the paused release {paused[0].release} of {app}{what}; if that is "
         f"bad, undo it (`orbctl rollout history {app}` shows the releases)"
+    )
+
+
+def _what_is_retried(views: "Iterable[RolloutView]") -> str:
+    """A message if the next release takes up steps that have failed; else empty."""
+    failed = [view for view in views if view.status == "failed" and view.step and view.old]
+    if not failed:
+        return ""
+    names, app = ", ".join(view.service for view in failed), failed[0].app
+    return (
+        f"this also tries the new version of {names} again, whose steps ended with the failed "
+        f"release {failed[0].release} of {app}; if that is bad, apply the former version"
     )
 
 

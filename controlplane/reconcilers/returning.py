@@ -123,10 +123,19 @@ def has_ended_for_good(state: State, place: Place, now: Millis) -> bool:
     return is_over(replace(place, service=replace(service, spec=spec)), now)
 
 
-def replaces_beside_old(service: Service, status: ReleaseStatus) -> bool:
-    """Whether the newest revision replaces replicas one by one, each next to its old task."""
+def starts_old_apart(service: Service, status: ReleaseStatus, old: Sequence[Task]) -> bool:
+    """Whether a new task does not stand for the *old* ones of its replica: it replaces them one by
+    one while they run, or is a failed canary that is left alone."""
+    if has_failed_canary(service, status):
+        return not old
     is_plain = status is ReleaseStatus.ROLLING and not is_in_steps(service)
     return is_plain and not service.stops_first
+
+
+def has_failed_canary(service: Service, status: ReleaseStatus) -> bool:
+    """Whether the release has failed during steps whose tasks run next to the old ones. They then
+    serve only until an old one is ready."""
+    return status is ReleaseStatus.FAILED and is_in_steps(service) and not service.stops_first
 
 
 def cannot_start(tasks: Sequence[Task]) -> bool:

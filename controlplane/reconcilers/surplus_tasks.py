@@ -7,7 +7,7 @@ from typing import Final
 
 from controlplane.reconcilers.moving_sidecars import stays_behind
 from controlplane.reconcilers.replica_tasks import Place, place_of, stopped, stops_first
-from controlplane.reconcilers.returning import is_withdrawn
+from controlplane.reconcilers.returning import has_failed_canary, is_withdrawn
 from controlplane.reconcilers.sidecar_versions import keeping_leaders_down
 from controlplane.reconcilers.single_sidecars import single_sidecar
 from controlplane.reconcilers.survey import Survey
@@ -18,7 +18,7 @@ from controlplane.state.former_revisions import PROVEN_FIRST_RULES
 from controlplane.state.homes import data_home
 from controlplane.state.last_tasks import has_succeeded
 from controlplane.state.records import Cause
-from controlplane.state.shares import is_at_last_step, is_in_steps
+from controlplane.state.shares import is_at_last_step
 from controlplane.state.tables import Task
 from orb.colocation import VOLUMES_FROM, joined_by
 from orb.ids import Millis, NodeName, ReplicaKey, TaskId
@@ -264,9 +264,8 @@ def _has_had_its_time(survey: Survey, task: Task) -> bool:
 
 
 def _keeper(survey: Survey, place: Place) -> Task | None:
-    """The task that stays: of the ready ones that with the highest rank, then any but a failed
-    canary, then with the fewest others of its service nearby, then the one that has been ready for
-    longest."""
+    """The task that stays: of the ready ones that with the highest rank, then with the fewest
+    others of its service nearby, then the one that has been ready for longest."""
     serving = [task for task in place.wanted if may_replace(survey, task)]
     if not serving:
         return None
@@ -274,9 +273,6 @@ def _keeper(survey: Survey, place: Place) -> Task | None:
     equals = [task for task in serving if rank_of(survey, place, task) == best]
     if len(equals) == 1:
         return equals[0]
-    service = place.service
-    if is_in_steps(service) and survey.status_for(service) is ReleaseStatus.FAILED:
-        equals = [task for task in equals if task.revision != service.revision] or equals
     return min(equals, key=lambda each: (survey.crowd(each), each.ready_since or 0, each.id))
 
 
@@ -298,14 +294,16 @@ def may_replace(survey: Survey, task: Task) -> bool:
 
 
 def rank_of(survey: Survey, place: Place, task: Task) -> Rank:
-    """Prefers the newest revision (unless its release has failed) and any to a withdrawn one (if a
-    good one can return), then the node with the data of the replica or of those that join it, then
-    tasks whose joined containers stay and are of the right replicas, then those that may stay on
-    their node."""
-    is_new = survey.is_held(place.service) or task.revision == place.service.revision
+    """Prefers the newest revision (none if its release is held, an older one if that has failed
+    during its steps) and any to a withdrawn one (if a good one can return), then the node with the
+    data of the replica or of those that join it, then tasks whose joined containers stay and are of
+    the right replicas, then those that may stay on their node."""
+    service, is_newest = place.service, task.revision == place.service.revision
+    is_rejected = has_failed_canary(service, survey.status_for(service))
+    is_preferred = not is_newest if is_rejected else is_newest or survey.is_held(service)
     is_home = task.node is None or _data_home(survey, task) in {None, task.node}
-    is_out = is_withdrawn(survey.state, place.service, task)
-    version = -1 if is_out and survey.retained_revision(place.service) else int(is_new)
+    is_out = is_withdrawn(survey.state, service, task)
+    version = -1 if is_out and survey.retained_revision(service) else int(is_preferred)
     is_paired = not colocation.joins_other_replica(survey.state, task)
     return version, is_home, follows(survey, task), is_paired, not survey.is_leaving(task)
 

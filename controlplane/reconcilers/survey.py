@@ -9,7 +9,7 @@ from typing import Final
 from controlplane.reconcilers.data_moves import given_up, leaving
 from controlplane.reconcilers.paused_exchange import exchanges
 from controlplane.reconcilers.replica_tasks import Place, needs_no_more, place
-from controlplane.reconcilers.returning import has_finished_with, replaces_beside_old, returns_to
+from controlplane.reconcilers.returning import has_finished_with, returns_to, starts_old_apart
 from controlplane.reconcilers.reversed_joins import former_joiners
 from controlplane.reconcilers.sweep import SweepResult, sweep
 from controlplane.reconcilers.task_survey import TaskSurvey
@@ -284,7 +284,7 @@ class Survey(TaskSurvey):
             yield place  # a bad revision runs: do not return to finished work
         elif not old and not returns_to(self.state, place, stays_at, status, self.now):
             yield place
-        elif not self.has_both(service) and not replaces_beside_old(service, status):
+        elif not self.has_both(service) and not starts_old_apart(service, status, old):
             yield replace(place, stays_at=stays_at)
         else:
             yield replace(place, wanted=old, stays_at=stays_at)

@@ -14,6 +14,7 @@ from controlplane.state import (
     empty_homes,
     environments,
     events,
+    failed_steps,
     first_release,
     former_homes,
     homes,
@@ -102,10 +103,11 @@ def release(
         restarts = release_tasks.without_finished(state, key, restarts)
     origin = replace(origin, restarts=restarts)
     lines, parts = diffs.of_release(earlier, spec, restarts, state.rules)
-    is_cure = _may_cure(state, origin, spec, before)
-    paused = None if is_cure else _paused_as_before(before, spec, origin)
+    held = None if before is None else _held_as_before(state, before, spec, origin)
     if before is not None and before.status in OPEN:
         set_status(state, stamp, before, ReleaseStatus.SUPERSEDED, f"by release {number}")
+    elif before is not None and held is None and not origin.automatic:
+        failed_steps.observe_again(state, stamp, before)
     environments.have(state, stamp, key.environment)
     going, successors = still_serving(state, key, number, spec)
     state.apps[key] = App(
@@ -123,11 +125,11 @@ def release(
         author=stamp.author,
         at=stamp.now,
         reason=reason,
-        status=ReleaseStatus.ROLLING if paused is None else ReleaseStatus.PAUSED,
+        status=ReleaseStatus.ROLLING if held is None else held.status,
         status_since=stamp.now,
-        message="" if paused is None else paused.message,
-        paused_by="" if paused is None else paused.paused_by,
-        failed_replica=None if paused is None else paused.failed_replica,
+        message="" if held is None else held.message,
+        paused_by="" if held is None else held.paused_by,
+        failed_replica=None if held is None else held.failed_replica,
         changes=lines,
         parts=parts if state.rules >= NAMES_PARTS_RULES else None,
         restores=origin.restores,
@@ -153,21 +155,25 @@ def _announce(state: State, stamp: Stamp, made: Release) -> None:
     events.record(state, stamp, "release.made", told, events.of_app(made.app))
 
 
-def _may_cure(state: State, origin: Origin, spec: AppSpec, before: Release | None) -> bool:
+def _may_cure(state: State, origin: Origin, spec: AppSpec, before: Release) -> bool:
     """Whether a stored secret changes the service whose failure has paused the release *before*."""
     if not origin.is_side_effect or state.rules < SECRETS_CURE_RULES:
         return False
-    if before is None or before.status is not ReleaseStatus.PAUSED or before.paused_by:
+    if before.status is not ReleaseStatus.PAUSED or before.paused_by:
         return False
     failed, _, _ = (before.failed_replica or "").partition("/")
     old, new = ([one.task for one in s.services if one.name == failed] for s in (before.spec, spec))
     return old != new
 
 
-def _paused_as_before(before: Release | None, spec: AppSpec, origin: Origin) -> Release | None:
-    """The release *before*, if it is paused and the new one must stay paused too; else None.
-    Scaling a service must not resume a rollout that a person paused."""
-    if before is None or before.status is not ReleaseStatus.PAUSED or not before.message:
+def _held_as_before(state: State, before: Release, spec: AppSpec, origin: Origin) -> Release | None:
+    """The release *before*, if it is paused or has failed, and the new one must be so too; else
+    None. Scaling a service must not resume a rollout that a person or a gate has stopped."""
+    if origin == DECLARED and failed_steps.stays_failed(state, before, spec):
+        return before
+    if before.status is not ReleaseStatus.PAUSED or not before.message:
+        return None
+    if _may_cure(state, origin, spec, before):
         return None
     stays = origin.is_side_effect or (origin == DECLARED and counts.differ_only(before.spec, spec))
     return before if stays else None
@@ -238,6 +244,7 @@ def roll_again(state: State, stamp: Stamp, release: Release) -> None:
     """Retry a failed or paused release; its replicas' earlier failures are cleared."""
     for name in state.services_of_app.get(release.app, ()):
         replicas.forgive(state, ServiceKey(*release.app, name))
+    failed_steps.observe_again(state, stamp, release)
     set_status(state, stamp, release, ReleaseStatus.ROLLING, "")
 
 

@@ -366,6 +366,20 @@ def test_a_restart_says_that_it_resumes_a_paused_release(
     assert (warning in said, len(cluster.asked("Restart"))) == (status == "paused", 1)
 
 
+@pytest.mark.parametrize("step", [0, 1])
+def test_a_restart_says_that_it_tries_failed_steps_again(orbctl, cluster, step) -> None:
+    numbers = {"release": 3, "desired": 2, "updated": 0, "old": 2, "step": step}
+    cluster.rollouts = [
+        RolloutView(
+            environment="default", app="shop", service="api", status="failed", phase="", **numbers
+        )
+    ]
+    cluster.services = [a_service_view()]
+    said = orbctl("restart", "shop", "-d").stderr
+    warning = "tries the new version of api again, whose steps ended with the failed release 3 of"
+    assert (warning in said, len(cluster.asked("Restart"))) == (bool(step), 1)
+
+
 def test_scaling_to_zero_in_a_pause_waits_for_the_stop(orbctl, cluster, monkeypatch) -> None:
     awaited = []
 

@@ -1,0 +1,103 @@
+"""A canary that its gate has rejected stays out, also if the release is not rolled back."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.state.commands import ScaleService, Steering
+from controlplane.state.view import Measured
+from orb.ids import Millis
+from orb.lifecycle import Availability, TaskState
+from orb.work import Report
+from tests.factories import a_service_key, a_service_spec
+from tests.reconcilers.settling import Toy, failed
+from tests.reconcilers.test_steps import CANARY, GOES_ON, WEB, S, shares, steer, web
+
+SLOW = replace(CANARY, bake_ms=Millis(300_000))
+API = a_service_spec("api", replicas=1)
+BAD = web("app:v2", replicas=1, update=GOES_ON, rollout=SLOW)
+
+
+def at_first_step():
+    toy = Toy()
+    toy.apply_app(web(replicas=1, update=GOES_ON, rollout=SLOW), API)
+    toy.run(60, 2_000)
+    toy.apply_app(BAD, API)
+    toy.run(30, 2_000)
+    return toy
+
+
+def reject(toy):
+    """Let the gate fail. There are no requests afterwards."""
+    toy.traffic = {(WEB, 2): Measured(requests=1_000, errors=1_000)}
+    toy.run(2)
+    toy.traffic = {}
+    toy.run(400, 5_000)
+    assert toy.release()[:2] == (2, S.FAILED)
+    return toy
+
+
+def revisions(toy, service=WEB):
+    return [t.revision for t in toy.state.tasks.values() if t.wanted and t.replica.owner == service]
+
+
+@pytest.mark.parametrize("seconds", [0.5, 6])
+@pytest.mark.parametrize("event", ["crash", "drain"])
+def test_the_good_version_returns_if_it_was_starting_again(event, seconds):
+    toy = at_first_step()
+    (old,) = (t for t in toy.state.tasks.values() if t.replica.owner == WEB and t.revision == 1)
+
+    def starts_slowly(task):
+        if task.id == old.id:
+            return failed(task) if event == "crash" else None
+        is_young = toy.now - task.created_at < 10_000
+        return Report(task=task.id, state=TaskState.STARTING) if is_young else None
+
+    toy.behaviour = starts_slowly
+    if event == "drain":
+        toy.set_availability(old.node, Availability.DRAINING)
+    toy.run(seconds)
+    assert revisions(reject(toy)) == [1]
+
+
+def test_scaling_another_service_does_not_roll_it_out():
+    toy = reject(at_first_step())
+    why = toy.release()[2]
+    toy.do(ScaleService(service=a_service_key("api"), replicas=2))
+    toy.run(1_200, 10_000)
+    assert toy.release() == (3, S.FAILED, why)
+    assert (revisions(toy), revisions(toy, a_service_key("api"))) == ([1], [1, 1])
+
+
+@pytest.mark.parametrize("numbers", [(3,), (0, 3)])
+def test_more_replicas_get_the_good_version(numbers):
+    toy = reject(at_first_step())
+    for number in numbers:
+        toy.do(ScaleService(service=WEB, replicas=number))
+        toy.run(1_200, 10_000)
+    assert (toy.release()[1], revisions(toy)) == (S.FAILED, [1, 1, 1])
+
+
+@pytest.mark.parametrize(
+    "again",
+    [
+        lambda toy: steer(toy, Steering.RESUME),
+        lambda toy: toy.apply_app(BAD, API),
+        lambda toy: toy.apply_app(BAD, a_service_spec("api", image="api:2", replicas=1)),
+    ],
+)
+def test_another_try_has_the_whole_bake(again):
+    toy = reject(at_first_step())
+    again(toy)
+    toy.run(290, 5_000)
+    assert shares(toy) == {1: 80, 2: 20}
+    toy.run(30, 5_000)
+    assert shares(toy) == {1: 50, 2: 50}
+
+
+def test_a_promotion_from_before_the_failure_does_not_count():
+    toy = at_first_step()
+    steer(toy, Steering.FINISH)
+    steer(reject(toy), Steering.RESUME)
+    toy.run(200, 5_000)
+    assert (toy.release()[1], sorted(revisions(toy))) == (S.ROLLING, [1, 2])
