@@ -38,7 +38,7 @@ def living(toy: Toy) -> list[tuple[str, int]]:
 
 def a_toy_after_a_failure(*, rules: int = ENDS_STEPS_RULES, approve: bool = False) -> Toy:
     """Release 2 has failed, as its new service `api` was late. `web` is at its step, and its old
-    task has failed meanwhile."""
+    version keeps failing."""
     api = a_service_spec("api", replicas=1, update=GOES_ON)
     api = replace(api, rollout=RolloutSpec(deadline_ms=Millis(5_000)))
     toy = Toy()
@@ -56,7 +56,7 @@ def a_toy_after_a_failure(*, rules: int = ENDS_STEPS_RULES, approve: bool = Fals
     toy.apply_app(api, web("app:v2", approve=approve))
     toy.run(50, step_ms=1_000)
     assert (toy.release()[:2], living(toy)) == ((2, S.FAILED), [("api/1", 2), ("web/1", 2)])
-    toy.behaviour = lambda task: is_ready(task, ready=True)
+    toy.behaviour = lambda task: failed(task) if task.revision == 1 else is_ready(task, ready=True)
     return toy
 
 
@@ -73,6 +73,15 @@ def test_no_older_version_returns_when_the_release_is_done_after_all(*, approve:
     toy.run(300, step_ms=1_000)
 
     assert (toy.release(), living(toy)) == ((2, S.DONE, ""), [("api/1", 2), ("web/1", 2)])
+
+
+def test_an_old_version_that_can_start_again_replaces_a_canary_that_nobody_has_approved() -> None:
+    toy = a_toy_after_a_failure(approve=True)
+    toy.behaviour = lambda task: is_ready(task, ready=True)
+
+    toy.run(300, step_ms=1_000)
+
+    assert (toy.release()[:2], living(toy)) == ((2, S.FAILED), [("api/1", 2), ("web/1", 1)])
 
 
 @pytest.mark.parametrize("rules", [ENDS_STEPS_RULES - 1, ENDS_STEPS_RULES])
