@@ -131,7 +131,7 @@ def set_(
             "save it as UTF-8 without one"
         )
     if b"PRIVATE KEY-----" in content:  # a bundle of authorities may well have an expired one
-        _warn_if_expired(name, content)
+        _warn_if_invalid(name, content)
     environment = scope.environment
 
     async def work(client: "Client") -> tuple[bool, tuple[str, ...]]:
@@ -169,14 +169,17 @@ def rm(scope: Scope, *, name: str, yes: bool) -> None:
     click.echo(f"{name} is removed")
 
 
-def _warn_if_expired(name: str, content: bytes) -> None:
+def _warn_if_invalid(name: str, content: bytes) -> None:
     from cli.formatting import now
     from orb import pem
     from orb.tls_renewal import day
 
     with suppress(Exception):  # any content may be stored, whatever the parser makes of it
-        if (end := pem.read_certificate(content).span.not_after) <= now():
-            note(f"warning: the certificate in {name} expired on {day(end)}")
+        span = pem.read_certificate(content).span
+        if span.not_after <= now():
+            note(f"warning: the certificate in {name} expired on {day(span.not_after)}")
+        elif span.not_before > now():
+            note(f"warning: the certificate in {name} is not valid before {day(span.not_before)}")
 
 
 def _content(file: Path | None, variable: str | None) -> bytes:

@@ -1,4 +1,4 @@
-"""`secret set` stores an expired certificate, with a warning."""
+"""`secret set` stores a certificate that is not valid now, with a warning."""
 
 import pytest
 
@@ -23,3 +23,12 @@ def test_only_an_expired_certificate_with_a_key_causes_a_warning(
     monkeypatch.setattr("cli.formatting.now", lambda: SPAN.not_after + late_ms)
     result = orbctl("secret", "set", "cert", given=content.decode())
     assert (result.exit_code, "expired on" in result.stderr) == (0, warns)
+
+
+@pytest.mark.parametrize(("early_ms", "warns"), [(1, True), (0, False)])
+def test_a_certificate_that_is_not_valid_yet_causes_a_warning(
+    orbctl: Orbctl, monkeypatch: pytest.MonkeyPatch, early_ms: int, *, warns: bool
+) -> None:
+    monkeypatch.setattr("cli.formatting.now", lambda: SPAN.not_before - early_ms)
+    result = orbctl("secret", "set", "cert", given=PAIR.decode())
+    assert (result.exit_code, "is not valid before" in result.stderr) == (0, warns)
