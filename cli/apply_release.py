@@ -189,7 +189,8 @@ async def apply_after_others(
         if seconds is not None and now.spec is not None:
             mine = touched(now.spec, to_record(wanted.spec, AppSpec, "spec"), wanted.reserving)
             await wait_for_others(client, now.releases, mine, seconds)
-        if now.spec is not None and now.newest is not None and now.newest.status == "paused":
+        is_held = now.newest is not None and now.newest.status in {"paused", "failed"}
+        if now.spec is not None and is_held:
             await _warn_of_resumption(
                 client, wanted, now.spec, to_record(wanted.spec, AppSpec, "spec")
             )
@@ -201,7 +202,7 @@ async def apply_after_others(
 async def _warn_of_resumption(
     client: "Client", request: "ApplyRequest", now: AppSpec, spec: AppSpec
 ) -> None:
-    """Warn if new versions of some services end the pause of others."""
+    """Warn if new versions of some services continue the paused or failed rollout of others."""
     replaced = run_again(now, spec).union(one.name for one in missing(now.services, spec.services))
     if replaced and (said := await what_resumes(client, request.environment, spec.name, replaced)):
         note(f"warning: {said}")

@@ -49,7 +49,7 @@ async def what_resumes(
 
 def _what_is_retried(views: "Iterable[RolloutView]") -> str:
     """A message if the next release takes up steps that have failed; else empty."""
-    failed = [view for view in views if view.status == "failed" and view.step and view.old]
+    failed = [view for view in views if view.status == "failed" and view.step]
     if not failed:
         return ""
     names, app = ", ".join(view.service for view in failed), failed[0].app

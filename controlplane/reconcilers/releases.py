@@ -47,7 +47,8 @@ from controlplane.reconcilers.unreachable import judge_reach
 from controlplane.reconcilers.updated import watch_ms
 from controlplane.state.commands import RollBack, SetReleaseStatus
 from controlplane.state.counts import introduced_by
-from controlplane.state.former_revisions import is_off, last_done
+from controlplane.state.failed_steps import rejected
+from controlplane.state.former_revisions import last_done
 from controlplane.state.kept_databases import serves_without_agent
 from controlplane.state.last_tasks import is_good_end
 from controlplane.state.releases import ENDS_STEPS_RULES
@@ -193,8 +194,8 @@ def _has_recovered(survey: Survey, release: Release) -> bool:
     services = list(_services(survey, release.app))
     if survey.state.rules < ENDS_STEPS_RULES and any(map(is_in_steps, services)):
         return False  # its steps would stay open, and the older version would return
-    if any(is_in_steps(one) and is_off(one.spec) for one in services):
-        return False  # its next replicas would get the version that has not passed them
+    if rejected(survey.state, release):
+        return False
     has_recovered = all(has_converged(survey, service) for service in services) and all(
         survey.now >= watched_since(survey, service) + watch_ms(service)
         and survey.now >= informed_at(survey, watch_ms(service))

@@ -6,6 +6,7 @@ than the pass saw, for many replicas at once.
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from itertools import takewhile
 from typing import Final
 
 from controlplane.state.commands import CreateTasks, StopTasks
@@ -27,6 +28,7 @@ from controlplane.state.last_tasks import (
     without_outlived,
 )
 from controlplane.state.records import Cause
+from controlplane.state.shares import is_in_steps
 from controlplane.state.tables import Replica, Service, State, Task
 from orb.colocation import VOLUMES_FROM, joined_by
 from orb.data_folders import runs_database
@@ -214,6 +216,9 @@ def next_try_at(place: Place) -> Millis:
     wait = policy.delay_ms if has_worked(last) else policy.delay_ms << doublings
     if place.stays_at and has_only_asked(place, last):  # too few tasks are kept to count these
         wait = max(wait, last.since - _same(place)[0].since)
+    elif place.stays_at and is_in_steps(place.service):  # a failed canary may serve for days
+        unready = takewhile(lambda task: task.served_since is None, reversed(_same(place)))
+        wait = max((wait, *(last.since - task.since for task in unready)))
     return Millis(last.since + min(wait, max(policy.delay_max_ms, policy.delay_ms)))
 
 

@@ -47,7 +47,10 @@ def returns_to(
     is_alone = has_none_to_join(state, place, revision)
     if is_forbidden or is_updated or is_alone or has_finished_with(state, place, revision, now):
         return False
-    if _has_left_withdrawn(state, place) and not has_data(state, place.service, revision):
+    is_beside = _is_beside(state, place, revision, now)
+    is_needed = is_beside and bool(place.wanted) and has_failed_canary(place.service, status)
+    is_left = _has_left_withdrawn(state, place) and not has_data(state, place.service, revision)
+    if is_needed or is_left:
         return True
     gone = [task for task in place.ended if task.revision == revision]
     is_plain = status is ReleaseStatus.ROLLING and not is_in_steps(place.service)
@@ -60,7 +63,6 @@ def returns_to(
     last = gone[-1] if gone else None
     is_paused = status is ReleaseStatus.PAUSED
     may_return = is_paused and not place.wanted and _has_just_failed(state, place)
-    is_beside = _is_beside(state, place, revision, now)
     if last is not None and _was_not_replaced(state, last):
         crashes_again = ended_by_itself(last) and revision == left_by_rollback(state, place.service)
         was_good = last.served_since is not None and not crashes_again

@@ -185,8 +185,9 @@ def _shared_addresses(state: State, app: AppKey, scaled: Iterable[str]) -> Itera
 
 def _skipped_steps(state: State, app: AppKey, scaled: Iterable[str]) -> Iterator[str]:
     """Warnings about canaries that are accepted because their services now have no replicas."""
-    rolls = state.releases[app][state.apps[app].release].status is ReleaseStatus.ROLLING
-    for name in scaled if rolls and state.rules >= NAMES_SKIPPED_STEPS_RULES else ():
+    status = state.releases[app][state.apps[app].release].status
+    when = {ReleaseStatus.ROLLING: "", ReleaseStatus.FAILED: " with the next release"}.get(status)
+    for name in scaled if when is not None and state.rules >= NAMES_SKIPPED_STEPS_RULES else ():
         service = state.services[ServiceKey(*app, name)]
         spec, is_approved = service.spec, service.rollout.approved >= step_count(service)
         is_unjudged = is_in_steps(service) and not is_approved and not spec.replicas
@@ -194,8 +195,8 @@ def _skipped_steps(state: State, app: AppKey, scaled: Iterable[str]) -> Iterator
             good = in_last_done(state, service)
             back = f"`orbctl undo {app.app} {name}`" if good else "apply the former version"
             yield (
-                f"warning: without replicas, the new version of {name} skips its remaining steps, "
-                f"and gets all requests when you scale up; if it may be bad, first {back}"
+                f"warning: without replicas, the new version of {name} skips its remaining steps"
+                f"{when}, and gets all requests when you scale up; if it may be bad, first {back}"
             )
 
 

@@ -5,7 +5,7 @@ from dataclasses import replace
 from typing import Final
 
 from controlplane.state import counts, indexes
-from controlplane.state.shares import is_in_steps
+from controlplane.state.shares import is_in_steps, weight_of
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import Release, Service, State
 from orb.ids import ServiceKey
@@ -16,12 +16,26 @@ FAILED_STEPS_RULES: Final = 3
 """Since these rules, scaling does not try such steps again, and another try observes them anew."""
 
 
+def rejected(state: State, release: Release) -> list[str]:
+    """The services whose canaries had requests when the release failed, unless it failed because of
+    a single replica. Only a person may try them again: with fewer requests, the gate could pass."""
+    services = () if release.failed_replica else _in_failed_steps(state, release)
+    return [one.key.service for one in services if weight_of(one)]
+
+
 def stays_failed(state: State, before: Release, spec: AppSpec) -> bool:
-    """Whether *spec* only scales an app whose canary was rejected. With fewer requests than before,
-    the gate might pass it. A replica that crashed would only crash again."""
-    if before.failed_replica or not any(_in_failed_steps(state, before)):
-        return False
-    return counts.differ_only(before.spec, spec)
+    """Whether *spec* only scales an app with a `rejected` canary."""
+    return bool(rejected(state, before)) and counts.differ_only(before.spec, spec)
+
+
+def notes(state: State, made: Release) -> Iterator[str]:
+    """What a person must know about a release that has failed from the start."""
+    if names := ", ".join(rejected(state, made)):
+        yield (
+            f"the scaling takes effect, but the release has failed as the one before, in the steps "
+            f"of {names}: apply the former version, or try them again with "
+            f"`orbctl rollout resume {made.app.app}`"
+        )
 
 
 def observe_again(state: State, stamp: Stamp, before: Release) -> None:

@@ -144,7 +144,7 @@ def release(
     _announce(state, stamp, made)
     signed = certificate_notes.told(state, hosts, certificate_notes.signed_for(state, key))
     notes = (*_chosen(state, key, had), *signed, *scaling.about_replicas(state, made, earlier))
-    warnings = redeclared.told(state, made, earlier)
+    warnings = (*redeclared.told(state, made, earlier), *failed_steps.notes(state, made))
     return Applied(number=number, details=(*lines, *notes, *warnings, *copies))
 
 

@@ -29,6 +29,7 @@ def test_only_an_expired_certificate_with_a_key_causes_a_warning(
 def test_a_certificate_that_is_not_valid_yet_causes_a_warning(
     orbctl: Orbctl, monkeypatch: pytest.MonkeyPatch, early_ms: int, *, warns: bool
 ) -> None:
-    monkeypatch.setattr("cli.formatting.now", lambda: SPAN.not_before - early_ms)
+    start = pem.read_certificate(PAIR).span.not_before
+    monkeypatch.setattr("cli.formatting.now", lambda: start - early_ms)
     result = orbctl("secret", "set", "cert", given=PAIR.decode())
     assert (result.exit_code, "is not valid before" in result.stderr) == (0, warns)

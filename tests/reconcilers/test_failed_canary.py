@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from controlplane.state.commands import ScaleService, Steering
+from controlplane.state.commands import ScaleService, SetReleaseStatus, Steering
 from controlplane.state.view import Measured
 from orb.ids import Millis
 from orb.lifecycle import Availability, TaskState
@@ -60,10 +60,46 @@ def test_the_good_version_returns_if_it_was_starting_again(event, seconds):
     assert revisions(reject(toy)) == [1]
 
 
+@pytest.mark.parametrize("seconds", [8, 3_000])
+def test_the_good_version_returns_after_it_could_not_start(seconds):
+    toy = reject(at_first_step())
+    toy.behaviour = lambda t: failed(t) if (t.replica.owner, t.revision) == (WEB, 1) else None
+    toy.log.clear()
+    toy.run(seconds, 2_000)
+    assert toy.log.count("CreateTasks") < 10 + seconds / 60  # it backs off
+    toy.behaviour = lambda _: None
+    toy.run(400, 5_000)
+    assert (toy.release()[:2], revisions(toy)) == ((2, S.FAILED), [1])
+
+
+def test_scaling_to_zero_warns_that_the_steps_will_be_skipped():
+    answer = reject(at_first_step()).do(ScaleService(service=WEB, replicas=0))
+    assert answer.details[-1] == (
+        "warning: without replicas, the new version of web skips its remaining steps with the next "
+        "release, and gets all requests when you scale up; if it may be bad, first "
+        "`orbctl undo shop web`"
+    )
+
+
+def test_scaling_tries_a_canary_again_that_never_had_requests():
+    toy = Toy()
+    toy.apply_app(web(replicas=1, update=GOES_ON, rollout=SLOW), API)
+    toy.run(60, 2_000)
+    toy.apply_app(BAD, API)
+    toy.do(SetReleaseStatus(app=WEB.owner, number=2, status=S.FAILED, message="no room"))
+    toy.do(ScaleService(service=a_service_key("api"), replicas=0))
+    toy.run(1_200, 10_000)
+    assert (toy.release(), revisions(toy)) == ((3, S.DONE, ""), [2])
+
+
 def test_scaling_another_service_does_not_roll_it_out():
     toy = reject(at_first_step())
     why = toy.release()[2]
-    toy.do(ScaleService(service=a_service_key("api"), replicas=2))
+    answer = toy.do(ScaleService(service=a_service_key("api"), replicas=2))
+    assert answer.details[-1] == (
+        "the scaling takes effect, but the release has failed as the one before, in the steps of "
+        "web: apply the former version, or try them again with `orbctl rollout resume shop`"
+    )
     toy.run(1_200, 10_000)
     assert toy.release() == (3, S.FAILED, why)
     assert (revisions(toy), revisions(toy, a_service_key("api"))) == ([1], [1, 1])
