@@ -3,10 +3,14 @@
 import grpc
 
 from agent.last_certificate import LastCertificate, Pair
-from orb.certificate_files import owner_of, read_pem
+from orb.certificate_files import is_issued_to, owner_of, read_pem
+from orb.clock import SystemClock
 from orb.errors import InvalidInput
-from orb.tls import Credentials, peer_contexts
+from orb.logs import Logger
+from orb.tls import Credentials, created_at, end_of, peer_contexts
 from orb.tls_renewal import Renewal
+
+log = Logger("certificates")
 
 
 class _Certificate:
@@ -17,8 +21,8 @@ class _Certificate:
 
 
 class OwnCertificate:
-    """The certificate in use. It stays if the files are replaced by damaged ones or by those of
-    another party, which would cost the node its session."""
+    """The certificate in use. It stays if the files are replaced by damaged ones, older ones
+    or those of another party, which could cost the node its session or its tasks."""
 
     def __init__(self, credentials: Credentials, owner: str, last: LastCertificate) -> None:
         self._credentials, self._owner, self._last = credentials, owner, last
@@ -39,9 +43,10 @@ class OwnCertificate:
             self._loaded = self._read()
             if (pair := self._last.load()) and pair != self._loaded.pair:
                 self.accepted = _Certificate(self._loaded.ca, pair)
+                self._loaded = self._unless_worse(self._loaded)
         elif self._renewal.has_come():
             try:
-                self._loaded = self._read()
+                self._loaded = self._unless_worse(self._read())
             except OSError:  # the files are being written
                 self._renewal.look_again()
         return self._loaded
@@ -51,6 +56,26 @@ class OwnCertificate:
         if used is not self.accepted:
             self.accepted = used
             self._last.keep(used.pair)
+
+    def _unless_worse(self, new: _Certificate) -> _Certificate:
+        """*new*, or the accepted certificate with its CA. An older one may have been withdrawn by
+        `orbctl forget`, and servers would then end the tasks of this node."""
+        if self.accepted is None:
+            return new
+        kept, given = self.accepted.pair.certificate, new.pair.certificate
+        if kept == given or not is_issued_to(kept, self._owner, new.ca):
+            return new
+        if not created_at(kept) <= SystemClock().now() < end_of(kept):
+            return new
+        if is_issued_to(given, self._owner, new.ca) and created_at(given) >= created_at(kept):
+            return new
+        log.warning(
+            "the certificate file is older than that of the last session, or not for this node: "
+            "that one stays until the machine restarts",
+            certificate=self._credentials.certificate,
+            remedy="copy the newest files of this node there",
+        )
+        return _Certificate(new.ca, self.accepted.pair)
 
     def _check_kind(self) -> None:
         path = self._credentials.certificate

@@ -44,6 +44,22 @@ def owner_of(path: Path) -> str:
     return str(names[0].value) if names else ""
 
 
+def is_issued_to(certificate: bytes, owner: str, ca: bytes) -> bool:
+    """Whether this CA has signed the certificate for an *owner* such as `node:n1`."""
+    from cryptography import x509
+    from cryptography.exceptions import InvalidSignature
+    from cryptography.x509.oid import NameOID
+
+    try:
+        read = x509.load_pem_x509_certificate(certificate)
+        read.verify_directly_issued_by(x509.load_pem_x509_certificate(ca))
+    except (ValueError, TypeError, InvalidSignature):
+        return False
+    return [one.value for one in read.subject.get_attributes_for_oid(NameOID.COMMON_NAME)] == [
+        owner
+    ]
+
+
 def is_in_own_folder(path: Path) -> bool:
     """Whether it is a certificate of a cluster where `orbctl init` has put it: `users/ann`."""
     try:

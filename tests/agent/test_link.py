@@ -8,6 +8,7 @@ from pathlib import Path
 import grpc
 import pytest
 
+from agent import own_certificate
 from agent.link import LEADER_KEY, Exchange, LinkBroken, LinkDenied, _broken, dial_with, in_words
 from controlplane.edge import caller
 from orb import tls
@@ -230,6 +231,37 @@ def test_the_certificate_of_another_node_is_ignored(tmp_path: Path) -> None:
         link = dial(address)
         assert await link.session().receive() == pb.ServerMessage(welcome=pb.Welcome(cluster="n1"))
         await link.close()
+
+    with_server(tmp_path, session, story)
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("wrong", ["older", "other"])
+def test_the_accepted_certificate_stays_if_the_wrong_files_are_copied(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, wrong: str, *, restarts: bool
+) -> None:
+    """The older one may be from before `orbctl forget`."""
+    shown: list[str] = []
+
+    async def session(_requests: AsyncIterator[pb.AgentMessage], context: Context) -> None:
+        shown.extend(pem.decode() for pem in context.auth_context()["x509_pem_cert"])
+        await context.write(pb.ServerMessage())
+
+    async def story(address: str, folder: Path, _servicer: Servicer) -> None:
+        authority = Authority.load(tmp_path / "ca")
+        accepted = authority.issue(Identity("node", "n1"), folder).certificate.read_text()
+        times = {accepted.encode(): Millis(2)}
+        other_at = Millis(1 if wrong == "older" else 3)
+        monkeypatch.setattr(own_certificate, "created_at", lambda pem: times.get(pem, other_at))
+        dial = dial_with(folder, "n1", tmp_path / "memory")
+        for _ in range(2):
+            link = dial(address)
+            await link.session().receive()
+            assert not await link.is_outdated()
+            await link.close()
+            authority.issue(Identity("node", "n1" if wrong == "older" else "n2"), folder)
+            dial = dial_with(folder, "n1", tmp_path / "memory") if restarts else dial
+        assert shown == [accepted] * 2
 
     with_server(tmp_path, session, story)
 
