@@ -71,7 +71,8 @@ def exec_(
 ) -> None:
     """Run a command in a replica: `exec web/1 -- ls /`, `exec -it web/1 -- sh`.
 
-    The name of a service stands for its first ready replica. Exits with the code of the command.
+    The name of a service stands for its first ready replica. If replicas have their own data, name
+    one for a dump or a restore. Exits with the code of the command.
 
     Do not use -t for a dump or other data: a terminal changes the bytes.
     """

@@ -11,6 +11,7 @@ from cli import terminal
 from cli.client import Client
 from cli.formatting import plain
 from cli.rpc_errors import translated
+from cli.screen import note
 from orb.errors import OrbError, Unavailable
 from orb.v1 import control_pb2 as pb
 
@@ -51,6 +52,8 @@ async def execute(client: Client, query: "ExecQuery") -> int:
 
 
 async def _converse(stream: "Stream", query: "ExecQuery", first: object) -> int:
+    if isinstance(first, pb.ExecOutput) and first.started.warning:
+        note(f"warning: {plain(first.started.warning)}")
     with contextlib.ExitStack() as stack:
         changes: asyncio.Queue[pb.ExecInput] = asyncio.Queue(terminal.CHUNKS_WAITING_MAX)
         if had_terminal := query.tty and sys.stdin.isatty():

@@ -5,7 +5,7 @@ import shlex
 from collections.abc import AsyncIterator, Sequence
 from typing import Final
 
-from controlplane.api.names import Asked, running
+from controlplane.api.names import Asked, other_data, running
 from controlplane.api.reading import Parts, Reading
 from controlplane.dispatcher.relays import ExecRelay
 from controlplane.edge import Context
@@ -45,8 +45,11 @@ async def execute(
     """Run the command in the first message, and log who runs it. Raises OrbError."""
     start = await _start(requests)
     look = await reading.look(stale=False)
-    task = running(look, Asked(start.environment, start.name))
+    asked = Asked(start.environment, start.name)
+    task = running(look, asked)
     assert task.node is not None, "what runs has a node"  # noqa: S101 - `running` chose it
+    warning = other_data(look.state, asked, task)
+    started = pb.ExecStarted(replica=task.replica.name, node=task.node, warning=warning)
     wish = agent_pb2.StartExec(
         task=task.id,
         command=start.command,
@@ -60,7 +63,7 @@ async def execute(
         wish.command[:] = [TOO_OLD]
     log_command(task, author, start.hook.command or start.command)
     async with parts.dispatcher.relays.execution(task.node, wish) as relay:
-        await run_until_first_ends(_to_person(relay, task, context), _to_task(relay, requests))
+        await run_until_first_ends(_to_person(relay, started, context), _to_task(relay, requests))
 
 
 def log_command(task: Task, author: str, words: Sequence[str]) -> None:
@@ -106,12 +109,11 @@ async def _start(requests: AsyncIterator[pb.ExecInput]) -> pb.ExecStart:
     return start
 
 
-async def _to_person(relay: ExecRelay, task: Task, context: Context) -> None:
+async def _to_person(relay: ExecRelay, started: pb.ExecStarted, context: Context) -> None:
     """Relay the output of the command until it ends. Raises Conflict or Unavailable."""
     async for message in relay.incoming.read():
         match message.WhichOneof("message"):
             case "started":
-                started = pb.ExecStarted(replica=task.replica.name, node=task.node or "")
                 await context.write(pb.ExecOutput(started=started))
             case "stdout":
                 await context.write(pb.ExecOutput(stdout=message.stdout))
@@ -124,7 +126,7 @@ async def _to_person(relay: ExecRelay, task: Task, context: Context) -> None:
                 raise Conflict(f"the command could not be started: {message.error}")
             case "lost":
                 raise Unavailable(
-                    f"{task.node} has no complete result of the command: {message.lost}"
+                    f"{started.node} has no complete result of the command: {message.lost}"
                 )
             case _:
                 continue  # an agent newer than this server

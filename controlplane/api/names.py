@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 from controlplane.api.look import Look
 from controlplane.api.replicas import main_task, message_of, number_of, state_word
 from controlplane.state.former_revisions import data_of, is_off
+from controlplane.state.homes import data_home
 from controlplane.state.release_tasks import has_completed
 from controlplane.state.tables import Service, State, Task
 from orb.errors import Conflict, InvalidInput, NotFound
@@ -214,6 +215,18 @@ def running(look: Look, asked: Asked) -> Task:
         f"{first.replica.name} is not running: it is {state_word(first)}"
         f"{f', {why}' if why else ''}",
         remedy=f"`orbctl describe {first.replica.app}.{first.replica.name}` has the details",
+    )
+
+
+def other_data(state: State, asked: Asked, task: Task) -> str:
+    """A warning if the name usually stands for a replica with other data than that of *task*."""
+    service = task.replica.owner
+    first = min(key for key in replicas_of(state, asked) if key.owner == service)
+    if data_home(state, first) in {None, task.node} or first == task.replica:
+        return ""
+    return (
+        f"the command runs in {task.replica.name}, which has other data than {first.name}, because "
+        f"that one is not ready: for a dump or a restore, name the replica, such as `{first.name}`"
     )
 
 

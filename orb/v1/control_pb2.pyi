@@ -798,9 +798,11 @@ class ExecOutput(_message.Message):
     def __init__(self, stdout: _Optional[bytes] = ..., stderr: _Optional[bytes] = ..., exit_code: _Optional[int] = ..., started: _Optional[_Union[ExecStarted, _Mapping]] = ...) -> None: ...
 
 class ExecStarted(_message.Message):
-    __slots__ = ("replica", "node")
+    __slots__ = ("replica", "node", "warning")
     REPLICA_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
+    WARNING_FIELD_NUMBER: _ClassVar[int]
     replica: str
     node: str
-    def __init__(self, replica: _Optional[str] = ..., node: _Optional[str] = ...) -> None: ...
+    warning: str
+    def __init__(self, replica: _Optional[str] = ..., node: _Optional[str] = ..., warning: _Optional[str] = ...) -> None: ...

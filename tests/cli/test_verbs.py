@@ -185,6 +185,13 @@ def test_the_exit_code_of_the_command_is_passed_on(orbctl: Orbctl, cluster: Fake
     assert (request.start.name, list(request.start.command)) == ("web/1", ["ls", "-l", "--color"])
 
 
+def test_a_warning_about_the_replica_goes_to_stderr(orbctl: Orbctl, cluster: FakeCluster) -> None:
+    started = pb.ExecStarted(replica="web/2", node="n1", warning="it has other data")
+    cluster.exec_replies = [pb.ExecOutput(started=started), pb.ExecOutput(exit_code=0)]
+    result = orbctl("exec", "web", "ls")
+    assert (result.stdout, result.stderr) == ("", "warning: it has other data\n")
+
+
 def test_a_command_may_have_a_user_a_folder_and_variables(
     orbctl: Orbctl, cluster: FakeCluster
 ) -> None:
