@@ -227,6 +227,7 @@ def load_manifest(
 ) -> "Loaded":
     """Read the manifest; prints all warnings, and notes that are new. *here*: relative paths are on
     the only node. Enables the profiles of *services*. Raises InvalidInput, NotFound."""
+    from cli.needed_profiles import needed_profiles
     from orb import manifest
     from orb.manifest.files import pipes_kept
 
@@ -240,22 +241,26 @@ def load_manifest(
             here=here,
         )
 
-    def load_enough(wanted: tuple[str, ...]) -> "Loaded":
+    def with_own(loaded: "Loaded") -> tuple[str, ...]:
+        names = (service_named(loaded, name) for name in services)
+        own = [each for name in names for each in loaded.profiles.get(name, ())]
+        return (*(profiles or loaded.listed_profiles), *own)
+
+    with pipes_kept():
         try:
-            return load(wanted)
+            loaded = load(profiles)
+            if (wanted := with_own(loaded)) != (profiles or loaded.listed_profiles):
+                loaded = load(wanted)
         except manifest.ManifestError:
             from cli.planfile import refuse_piped_plan
 
             refuse_piped_plan(files)
             if not services:
                 raise
-            return load(ALL_PROFILES)  # all services, or required ones, may have other profiles
-
-    with pipes_kept():
-        loaded = load_enough(profiles)
-        names = (service_named(loaded, name) for name in services)
-        if own := [each for name in names for each in loaded.profiles.get(name, ())]:
-            loaded = load_enough((*(profiles or loaded.listed_profiles), *own))
+            loaded = load(ALL_PROFILES)  # all services, or required ones, may have other profiles
+            known = {one.name for one in loaded.app.services}
+            if all(service_named(loaded, name) in known for name in services):  # else refused later
+                loaded = load(needed_profiles(loaded, with_own(loaded)))
     note_attempt(loaded.app.name)
     asked_for = [each for each in loaded.notes if each not in loaded.defaults]
     for remark in (*loaded.warnings, *unread(loaded.app.name, asked_for)):

@@ -32,6 +32,8 @@ PROJECT: Final = (
     "**Profiles.** A service that no enabled profile selects stays in the cluster as it runs,",
     "until the manifest no longer contains it. `orbctl config` omits it, as Compose does, and",
     "lists it under `x-orb`, so that applying this output does not remove it.",
+    "`orbctl apply web` enables the profiles of `web`, and the smallest profile of each service",
+    "that an enabled one requires. A dependency with `required: false` enables none.",
 )
 DIFFERENCES: Final = (
     "**Differences from Compose.**",

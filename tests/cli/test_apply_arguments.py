@@ -259,6 +259,31 @@ services:
     assert list(applied(cluster)) == ["backup", "local-db", "migrate"]
 
 
+@pytest.mark.parametrize("own", ["[app]", "[]"])
+def test_a_required_service_of_another_profile_enables_no_optional_one(
+    orbctl: Orbctl, cluster: FakeCluster, own: str
+) -> None:
+    """The seed would overwrite the data."""
+    cluster.description.Clear()
+    Path("compose.yaml").write_text(f"""name: shop
+services:
+  web:
+    image: "web:1"
+    profiles: {own}
+    depends_on:
+      db: {{condition: service_started}}
+      seed: {{condition: service_completed_successfully, required: false}}
+  db: {{image: "db:1", profiles: [demo, store], depends_on: [disk]}}
+  disk: {{image: "disk:1", profiles: [disks]}}
+  seed: {{image: "seed:1", profiles: [demo]}}
+""")
+    assert orbctl("apply", "-d", "web").exit_code == 0
+    assert list(applied(cluster)) == ["db", "disk", "web"]
+    assert orbctl("apply", "-d", "--profile", "demo", "web").exit_code == 0
+    assert list(applied(cluster)) == ["db", "disk", "seed", "web"]
+    assert "the manifest has no service" in orbctl("apply", "-d", "wbe").stderr
+
+
 def test_the_steps_of_a_service_are_no_dependencies_that_can_be_left_out(
     orbctl: Orbctl, cluster: FakeCluster
 ) -> None:
