@@ -204,6 +204,7 @@ async def _warn_of_resumption(
 ) -> None:
     """Warn if new versions of some services continue the paused or failed rollout of others."""
     replaced = run_again(now, spec).union(one.name for one in missing(now.services, spec.services))
+    replaced |= {one.name for one in missing(spec.services, now.services)}
     if replaced and (said := await what_resumes(client, request.environment, spec.name, replaced)):
         note(f"warning: {said}")
 

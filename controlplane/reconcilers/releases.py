@@ -1,6 +1,7 @@
 """Decides whether a release is done, has failed or must be rolled back."""
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
 from controlplane.reconcilers.absent_nodes import awaited_nodes
 from controlplane.reconcilers.allowed_failures import failed_replicas, may_fail
@@ -23,7 +24,6 @@ from controlplane.reconcilers.failing import (
     why_failed,
 )
 from controlplane.reconcilers.fitting import finds_data
-from controlplane.reconcilers.gate import judge_view
 from controlplane.reconcilers.last_logs import keeps_log
 from controlplane.reconcilers.late_rollbacks import late_rollback
 from controlplane.reconcilers.moving_databases import serves_alone
@@ -31,29 +31,27 @@ from controlplane.reconcilers.moving_sidecars import stays_behind
 from controlplane.reconcilers.other_nodes import with_other_nodes
 from controlplane.reconcilers.replica_tasks import Place, has_completed, is_between_runs, is_over
 from controlplane.reconcilers.replicas import serves_for_ended
+from controlplane.reconcilers.requests_of_release import leaves_a_doubt, serves_worse
 from controlplane.reconcilers.rollbacks import rollback_for
 from controlplane.reconcilers.silent_nodes import informed_at
 from controlplane.reconcilers.split_data import why_it_cannot_join
 from controlplane.reconcilers.steps import (
-    BAKES_MAX,
-    settling_ms,
     wanted_new,
     watched_since,
     watched_until,
 )
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.taken_room import taken_room
-from controlplane.reconcilers.unreachable import judge_reach
 from controlplane.reconcilers.updated import watch_ms
 from controlplane.state.commands import RollBack, SetReleaseStatus
 from controlplane.state.counts import introduced_by
-from controlplane.state.failed_steps import rejected
+from controlplane.state.failed_steps import FAILED_STEPS_RULES, rejected
 from controlplane.state.former_revisions import last_done
 from controlplane.state.kept_databases import serves_without_agent
 from controlplane.state.last_tasks import is_good_end
 from controlplane.state.releases import ENDS_STEPS_RULES
 from controlplane.state.restored import is_restored
-from controlplane.state.shares import is_in_steps, steps_of, weight_of, weights
+from controlplane.state.shares import is_in_steps
 from controlplane.state.tables import Release, Service
 from orb.ids import AppKey, ServiceKey
 from orb.lifecycle import ReleaseStatus
@@ -131,13 +129,19 @@ def _consequence(survey: Survey, release: Release, service: Service, fault: Fail
     """Apply the service's failure action; without an earlier good release, only report it."""
     action, fault = service.spec.update.failure_action, with_other_nodes(survey, service, fault)
     if not release.automatic and last_done(survey.state, release.app, release.number) is None:
-        return _ruling(release, ReleaseStatus.FAILED, fault)
+        return _failed_by(survey, release, service, fault)
     if action is FailureAction.PAUSE:
         return _ruling(release, ReleaseStatus.PAUSED, fault)
     is_back = release.automatic and is_restored(survey.state, release, service.key.service)
     if action is FailureAction.CONTINUE and not is_back:
-        return _ruling(release, ReleaseStatus.FAILED, fault)
+        return _failed_by(survey, release, service, fault)
     return unless_it_loses_one(survey, release, rollback_for(survey, release, service, fault))
+
+
+def _failed_by(survey: Survey, release: Release, service: Service, fault: Failure) -> Ruling:
+    is_named = is_in_steps(service) and survey.state.rules >= FAILED_STEPS_RULES
+    ruling = _ruling(release, ReleaseStatus.FAILED, fault)
+    return replace(ruling, in_steps=service.key.service) if is_named else ruling
 
 
 def _held_up_by(survey: Survey, stuck: Service, late: Sequence[Service]) -> Service:
@@ -204,7 +208,7 @@ def _has_recovered(survey: Survey, release: Release) -> bool:
     )
     if not has_recovered or _has_unfinished_work(survey, release):
         return False
-    if any(_serves_worse(survey, release, one) for one in _judged_services(survey, release)):
+    if any(serves_worse(survey, release, one) for one in _judged_services(survey, release)):
         return False
     return taken_room(survey, release) is None
 
@@ -323,7 +327,7 @@ def _failures(
         failing = failed_replicas(survey, release, service)
         if failing and _are_too_many(survey, service, len(failing)):
             yield service, why_failed(release, failing[0])
-        elif why := _serves_worse(survey, release, service):
+        elif why := serves_worse(survey, release, service):
             yield service, Failure(f"{service.key.service}: {why}")
 
 
@@ -333,23 +337,6 @@ def _are_too_many(survey: Survey, service: Service, failed: int) -> bool:
     if service.spec.update.failure_action is FailureAction.CONTINUE:
         return is_in_steps(service) and failed >= wanted_new(survey, service)
     return failed > may_fail(survey, service)
-
-
-def _serves_worse(survey: Survey, release: Release, service: Service) -> str:
-    """How the requests of the new revision show that it is worse; empty if they do not."""
-    if service.spec.update.failure_action is FailureAction.CONTINUE and not is_in_steps(service):
-        return ""
-    if (why := judge_reach(survey, service).worse) and is_watched(survey.state, release, service):
-        return why
-    return judge_view(survey.view, service).worse if _is_measured(survey, release, service) else ""
-
-
-def _is_measured(survey: Survey, release: Release, service: Service) -> bool:
-    """Whether the new revision gets requests and an old one exists for comparison."""
-    is_canary = is_in_steps(service) and weights(survey.state, service)  # needs no good release
-    if not (service.spec.rollout and (is_canary or is_watched(survey.state, release, service))):
-        return False
-    return not steps_of(service) or weight_of(service) > 0
 
 
 def _is_settled_except_failed(survey: Survey, release: Release, service: Service) -> bool:
@@ -377,18 +364,8 @@ def _is_being_watched(survey: Survey, release: Release, services: Sequence[Servi
     return any(
         survey.now < watched_until(survey, service)
         or survey.now < result_awaited_until(survey, service)
-        or _leaves_a_doubt(survey, service)
+        or leaves_a_doubt(survey, service)
         or awaited_nodes(survey, service)
         for service in services
         if is_watched(survey.state, release, service)
     )
-
-
-def _leaves_a_doubt(survey: Survey, service: Service) -> bool:
-    """Whether its measurements seem worse, and a little more time will decide."""
-    if judge_reach(survey, service).is_doubtful:
-        return True
-    most = watched_since(survey, service) + BAKES_MAX * settling_ms(service)
-    if service.spec.rollout is None or survey.now >= most:
-        return False
-    return judge_view(survey.view, service).is_doubtful

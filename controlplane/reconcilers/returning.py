@@ -135,9 +135,12 @@ def starts_old_apart(service: Service, status: ReleaseStatus, old: Sequence[Task
 
 
 def has_failed_canary(service: Service, status: ReleaseStatus) -> bool:
-    """Whether the release has failed during steps whose tasks run next to the old ones. They then
-    serve only until an old one is ready."""
-    return status is ReleaseStatus.FAILED and is_in_steps(service) and not service.stops_first
+    """Whether the release has failed during steps whose tasks run next to the old ones, and these
+    steps were the cause or need an approval. Their tasks then serve until an old one is ready."""
+    if status is not ReleaseStatus.FAILED or not is_in_steps(service) or service.stops_first:
+        return False
+    rollout = service.spec.rollout
+    return service.rollout.has_failed or (rollout is not None and rollout.approve)
 
 
 def cannot_start(tasks: Sequence[Task]) -> bool:

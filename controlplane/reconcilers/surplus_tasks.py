@@ -18,7 +18,7 @@ from controlplane.state.former_revisions import PROVEN_FIRST_RULES
 from controlplane.state.homes import data_home
 from controlplane.state.last_tasks import has_succeeded
 from controlplane.state.records import Cause
-from controlplane.state.shares import is_at_last_step
+from controlplane.state.shares import is_at_last_step, is_in_steps
 from controlplane.state.tables import Task
 from orb.colocation import VOLUMES_FROM, joined_by
 from orb.ids import Millis, NodeName, ReplicaKey, TaskId
@@ -264,8 +264,9 @@ def _has_had_its_time(survey: Survey, task: Task) -> bool:
 
 
 def _keeper(survey: Survey, place: Place) -> Task | None:
-    """The task that stays: of the ready ones that with the highest rank, then with the fewest
-    others of its service nearby, then the one that has been ready for longest."""
+    """The task that stays: of the ready ones that with the highest rank, then any but a canary
+    of a failed release, then with the fewest others of its service nearby, then the one that has
+    been ready for longest."""
     serving = [task for task in place.wanted if may_replace(survey, task)]
     if not serving:
         return None
@@ -273,6 +274,9 @@ def _keeper(survey: Survey, place: Place) -> Task | None:
     equals = [task for task in serving if rank_of(survey, place, task) == best]
     if len(equals) == 1:
         return equals[0]
+    service = place.service
+    if is_in_steps(service) and survey.status_for(service) is ReleaseStatus.FAILED:
+        equals = [task for task in equals if task.revision != service.revision] or equals
     return min(equals, key=lambda each: (survey.crowd(each), each.ready_since or 0, each.id))
 
 
@@ -294,8 +298,8 @@ def may_replace(survey: Survey, task: Task) -> bool:
 
 
 def rank_of(survey: Survey, place: Place, task: Task) -> Rank:
-    """Prefers the newest revision (none if its release is held, an older one if that has failed
-    during its steps) and any to a withdrawn one (if a good one can return), then the node with the
+    """Prefers the newest revision (none if its release is held, an older one to a failed
+    canary) and any to a withdrawn one (if a good one can return), then the node with the
     data of the replica or of those that join it, then tasks whose joined containers stay and are of
     the right replicas, then those that may stay on their node."""
     service, is_newest = place.service, task.revision == place.service.revision

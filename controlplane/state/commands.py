@@ -247,6 +247,8 @@ class SetReleaseStatus:
     message: str = ""
     failed_replica: str | None = None
     """The failed replica, such as `web/1`; empty if not a single one, None if unknown."""
+    in_steps: str = ""
+    """The service that fails the release, if it has steps to go."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

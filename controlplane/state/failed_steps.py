@@ -16,11 +16,19 @@ FAILED_STEPS_RULES: Final = 3
 """Since these rules, scaling does not try such steps again, and another try observes them anew."""
 
 
+def note_cause(state: State, release: Release, name: str) -> None:
+    """Note that this service has failed the release, if it has steps to go."""
+    for service in list(_in_failed_steps(state, state.releases[release.app][release.number])):
+        if service.key.service == name:
+            rollout = replace(service.rollout, has_failed=True)
+            indexes.put_service(state, replace(service, rollout=rollout))
+
+
 def rejected(state: State, release: Release) -> list[str]:
-    """The services whose canaries had requests when the release failed, unless it failed because of
-    a single replica. Only a person may try them again: with fewer requests, the gate could pass."""
+    """The services whose canaries had requests and have failed the release, other than by a single
+    replica. Only a person may try them again: with fewer requests, the gate could pass."""
     services = () if release.failed_replica else _in_failed_steps(state, release)
-    return [one.key.service for one in services if weight_of(one)]
+    return [one.key.service for one in services if one.rollout.has_failed and weight_of(one)]
 
 
 def stays_failed(state: State, before: Release, spec: AppSpec) -> bool:
@@ -44,7 +52,9 @@ def observe_again(state: State, stamp: Stamp, before: Release) -> None:
     for service in list(_in_failed_steps(state, before)):
         old = service.rollout
         approved = min(old.approved, old.step)
-        rollout = replace(old, began_at=stamp.now, reached_at=None, approved=approved)
+        rollout = replace(
+            old, began_at=stamp.now, reached_at=None, approved=approved, has_failed=False
+        )
         indexes.put_service(state, replace(service, rollout=rollout))
 
 

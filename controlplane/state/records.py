@@ -140,6 +140,8 @@ class Rollout:
     """Whether it only restarts a revision that still needed an approval, or has its new secrets."""
     fallback: int = 0
     """The revision that stays during the steps if no good one does; 0 if there is none."""
+    has_failed: bool = False
+    """The steps have failed the release, and have not been tried again since."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -204,6 +204,7 @@ def set_release_status(state: State, stamp: Stamp, command: SetReleaseStatus) ->
         return Applied(number=release.number, changed=False)
     blame = Blame(failed_replica=command.failed_replica)
     set_status(state, stamp, release, command.status, command.message, blame)
+    failed_steps.note_cause(state, release, command.in_steps)
     return Applied(number=release.number)
 
 

@@ -11,6 +11,7 @@ from controlplane.state import (
     environments,
     events,
     externals,
+    failed_steps,
     indexes,
     objections,
     releases,
@@ -192,6 +193,7 @@ def roll_back(state: State, stamp: Stamp, command: RollBack) -> Answer:
         now = replace(now, was_done=True)
     releases.set_status(state, stamp, now, status, why, blame)
     if way is None or refused:
+        failed_steps.note_cause(state, now, command.service)
         return Applied(number=now.number)
     origin = Origin(restores=way.good.number, automatic=True)
     return releases.release(state, stamp, now.app, way.spec, way.reason, origin)

@@ -405,8 +405,9 @@ def test_a_restart_says_that_it_tries_failed_steps_again(orbctl, cluster, step) 
     assert (warning in said, len(cluster.asked("Restart"))) == (bool(step), 1)
 
 
+@pytest.mark.parametrize("named", ["web", "seed"], ids=["changed", "added"])
 @pytest.mark.parametrize("held", ["api", "web"])
-def test_an_apply_says_that_it_tries_failed_steps_of_another_service(orbctl, cluster, held) -> None:
+def test_an_apply_says_that_it_tries_failed_steps_of_others(orbctl, cluster, held, named) -> None:
     failed = a_release_view(3, status="failed", changes=("api: image a -> b",))
     cluster.description.releases.insert(0, to_message(failed, types_pb2.ReleaseView))
     cluster.description.releases[1].current = False
@@ -417,8 +418,8 @@ def test_an_apply_says_that_it_tries_failed_steps_of_another_service(orbctl, clu
             environment="default", app="shop", service=held, status="failed", phase="", **numbers
         )
     ]
-    said = orbctl("apply", "--no-deps", "web", "-d").stderr
-    assert ("this also tries the new version of" in said) == (held == "api"), said
+    said = orbctl("apply", "--no-deps", named, "-d").stderr
+    assert ("this also tries the new version of" in said) == (held != named), said
 
 
 def test_scaling_to_zero_in_a_pause_waits_for_the_stop(orbctl, cluster, monkeypatch) -> None:

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from controlplane.state.commands import ScaleService, SetReleaseStatus, Steering
+from controlplane.state.commands import RestartServices, ScaleService, SetReleaseStatus, Steering
 from controlplane.state.view import Measured
 from orb.ids import Millis
 from orb.lifecycle import Availability, TaskState
@@ -86,10 +86,28 @@ def test_scaling_tries_a_canary_again_that_never_had_requests():
     toy.apply_app(web(replicas=1, update=GOES_ON, rollout=SLOW), API)
     toy.run(60, 2_000)
     toy.apply_app(BAD, API)
-    toy.do(SetReleaseStatus(app=WEB.owner, number=2, status=S.FAILED, message="no room"))
+    toy.do(SetReleaseStatus(app=WEB.owner, number=2, status=S.FAILED, in_steps="web"))
     toy.do(ScaleService(service=a_service_key("api"), replicas=0))
     toy.run(1_200, 10_000)
     assert (toy.release(), revisions(toy)) == ((3, S.DONE, ""), [2])
+
+
+def test_scaling_continues_the_steps_if_another_service_has_failed_the_release():
+    toy = at_first_step()
+    toy.do(SetReleaseStatus(app=WEB.owner, number=2, status=S.FAILED, message="no room for api"))
+    toy.do(ScaleService(service=a_service_key("api"), replicas=0))
+    toy.run(1_200, 10_000)
+    assert (toy.release(), revisions(toy)) == ((3, S.DONE, ""), [2])
+
+
+def test_a_canary_is_also_rejected_if_the_rollback_has_nothing_to_restore():
+    toy = Toy()
+    toy.apply_app(web(replicas=1, rollout=SLOW), API)
+    toy.run(60, 2_000)
+    toy.do(RestartServices(app=WEB.owner, services=("web",)))
+    toy.run(30, 2_000)
+    reject(toy).do(ScaleService(service=a_service_key("api"), replicas=2))
+    assert toy.release()[:2] == (3, S.FAILED)
 
 
 def test_scaling_another_service_does_not_roll_it_out():

@@ -84,6 +84,16 @@ def test_an_old_version_that_can_start_again_replaces_a_canary_that_nobody_has_a
     assert (toy.release()[:2], living(toy)) == ((2, S.FAILED), [("api/1", 2), ("web/1", 1)])
 
 
+def test_a_good_canary_stays_if_the_old_version_has_crashed() -> None:
+    """The old one may serve only briefly after a migration."""
+    toy = a_toy_after_a_failure()
+    toy.behaviour = lambda task: is_ready(task, ready=True)
+
+    toy.run(300, step_ms=1_000)
+
+    assert (toy.release(), living(toy)) == ((2, S.DONE, ""), [("api/1", 2), ("web/1", 2)])
+
+
 @pytest.mark.parametrize("rules", [ENDS_STEPS_RULES - 1, ENDS_STEPS_RULES])
 def test_a_resumed_release_ends_its_steps(rules: int) -> None:
     toy = a_toy_after_a_failure(rules=rules)
