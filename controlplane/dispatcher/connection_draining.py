@@ -88,6 +88,9 @@ class Handover:
         """The answers of `_is_served` during one call of `release`."""
         self._versions: list[int] = []
         self._times: list[Millis] = []
+        self._unheard_until: Millis | None = None
+        """Until then, tasks wait for the proxies of suspect nodes that have had no session: a new
+        leader cannot tell a restarting agent from a silent machine."""
         self._is_sending = False
         """Whether sessions still wait for their turn to send the newest version."""
 
@@ -154,6 +157,8 @@ class Handover:
 
     def release(self, now: Millis) -> list[Task]:
         """The tasks that may be told to stop now."""
+        if self._unheard_until is None:
+            self._unheard_until = Millis(now + self._acknowledge_ms)
         if not self.leaving:
             self._unplaced.clear()
             return []
@@ -282,15 +287,18 @@ class Handover:
             proxy = self.proxies.get(name)
             if self._may_bring(node, proxy, now):
                 if proxy is None:
-                    proxy = self.proxies[name] = Proxy(since=now)
+                    proxy = self.proxies[name] = Proxy(
+                        since=now, lives_until=self._unheard_until or Millis(0)
+                    )
                 if not self._is_late(proxy, now):
                     yield proxy
 
-    @staticmethod
-    def _may_bring(node: Node, proxy: Proxy | None, now: Millis) -> bool:
+    def _may_bring(self, node: Node, proxy: Proxy | None, now: Millis) -> bool:
         """Whether the node may send requests to tasks, as far as is known."""
         if not node.facts.proxy:
             return False
+        if proxy is None and node.status is NodeStatus.SUSPECT:
+            return now < (self._unheard_until or 0)
         return node.status is NodeStatus.READY or (proxy is not None and now < proxy.lives_until)
 
     @property

@@ -266,6 +266,17 @@ def test_a_new_leader_waits_for_proxies_that_it_has_not_heard_yet() -> None:
     assert scene.released() == [1]
 
 
+def test_a_new_leader_waits_for_the_proxy_of_an_agent_that_had_stopped_before() -> None:
+    scene = Scene()
+    scene.connect("n1")
+    scene.stop(1)
+    scene.say("n1", scene.routes.version)
+    fall_silent(scene.state, "n2", NodeStatus.SUSPECT)
+    assert scene.released() == []
+    assert scene.released(ACKNOWLEDGE_MS_MAX - 1) == []
+    assert scene.released(1) == [1]
+
+
 def test_who_is_still_in_the_routes_waits_for_routes_without_it() -> None:
     scene = all_seeing()
     told = move(scene.state, 1, desired=Desired.STOP)
