@@ -4,6 +4,7 @@ import asyncio
 import json
 import os
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -239,13 +240,35 @@ def test_further_signals_do_not_prolong_the_wait(tmp_path: Path) -> None:
     assert engine.done == [*FIRST, (60, "SIGKILL")]
 
 
+@pytest.mark.parametrize(
+    ("stop_signal", "sent", "at", "is_stopped"),
+    [
+        ("", 15, 2_000, True),
+        ("SIGINT", 2, 2_000, True),
+        ("", 1, 2_000, False),
+        ("", 15, 999, False),
+    ],
+    ids=["stop", "own signal", "reload", "before its start"],
+)
+def test_a_stop_from_outside_counts_although_the_engine_has_forgotten_it(
+    tmp_path: Path, stop_signal: str, sent: int, at: int, *, is_stopped: bool
+) -> None:
+    engine = Slow()
+    containers = TaskContainers(engine, OWNER, Images(engine), tmp_path / "volumes.json")
+    containers.know(TASK, "task")
+    containers.note_signal("task", sent, Millis(at))
+    ended = Running(task=TASK, container_id="task", started=True, running=False, exit_code=0)
+    ended = replace(ended, stopped=False, started_at=Millis(1_000), stop_signal=stop_signal)
+    assert containers.with_notes(ended) == replace(ended, stopped=is_stopped)
+
+
 def test_the_next_agent_reports_a_failed_hook_unless_its_stop_was_given_up(tmp_path: Path) -> None:
     engine, book = Slow(), tmp_path / "volumes.json"
     first, second = (TaskContainers(engine, OWNER, Images(engine), book) for _ in range(2))
     ended = Running(task=TASK, container_id="task", started=True, running=False, exit_code=0)
 
     def message() -> str:
-        seen, end = second.with_hook_failure(ended), (TaskState.FAILED, "unhealthy")
+        seen, end = second.with_notes(ended), (TaskState.FAILED, "unhealthy")
         return run(explained(FakeRuntime(LoopClock()), an_assignment(1), seen, end))
 
     run(first.stop(TASK, "SIGINT", GRACE_MS))

@@ -257,9 +257,7 @@ class DockerRuntime:
             self._openings.keep(known)
             unseen = (networks_of(one) for one in found.values() if one["Id"] not in self._shown)
             await self._openings.open({at["IPAddress"] for one in unseen for at in one.values()})
-        return [
-            self._containers.with_hook_failure(running) for running in seen if running is not None
-        ]
+        return [self._containers.with_notes(running) for running in seen if running is not None]
 
     def changes(self) -> AsyncIterator[None]:
         """Yield whenever our containers, their ports or their networks may have changed."""

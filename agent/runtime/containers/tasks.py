@@ -23,6 +23,7 @@ from agent.runtime.containers.body import (
 )
 from agent.runtime.containers.earlier_stops import outlives_them
 from agent.runtime.containers.engine import Engine
+from agent.runtime.containers.event_lines import number_of
 from agent.runtime.containers.frozen_starts import end_frozen_starts
 from agent.runtime.containers.hooks import own_signal, stop
 from agent.runtime.containers.images import Images
@@ -69,9 +70,17 @@ class TaskContainers:
             if known == identity and task not in self._signalled:
                 SentSignal(self._book, task).note_from_outside(signal, at)
 
-    def with_hook_failure(self, seen: Running) -> Running:
-        """The state of a container; for an ended one with the failure of its `pre_stop`."""
-        why = "" if seen.running else SentSignal(self._book, seen.task).hook_failure()
+    def with_notes(self, seen: Running) -> Running:
+        """The state of a container; for an ended one with the failure of its `pre_stop`, and with a
+        stop from outside whose event a busy engine has dropped."""
+        if seen.running:
+            return seen
+        sent = SentSignal(self._book, seen.task)
+        if seen.exit_code == 0 and not seen.stopped and seen.started_at is not None:
+            at = sent.from_outside(number_of(seen.stop_signal or "SIGTERM"), Millis(0)).text
+            if at.isdecimal() and int(at) >= seen.started_at:
+                seen = replace(seen, stopped=True)
+        why = sent.hook_failure()
         return replace(seen, hook_failure=why) if why else seen
 
     async def find(self, task: TaskId) -> Mapping[str, Any] | None:
