@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -260,7 +261,8 @@ def load_manifest(
             loaded = load(ALL_PROFILES)  # all services, or required ones, may have other profiles
             known = {one.name for one in loaded.app.services}
             if all(service_named(loaded, name) in known for name in services):  # else refused later
-                loaded = load(needed_profiles(loaded, with_own(loaded)))
+                needed = load(needed_profiles(loaded, with_own(loaded)))
+                loaded = replace(needed, all_profiles=loaded)
     note_attempt(loaded.app.name)
     asked_for = [each for each in loaded.notes if each not in loaded.defaults]
     for remark in (*loaded.warnings, *unread(loaded.app.name, asked_for)):

@@ -82,7 +82,7 @@ def jobs(loaded: Loaded, *, everything: bool) -> list[Job]:
     services, builds = {service.name: service for service in whole.app.services}, whole.builds
     names = sorted(name for name, build in loaded.builds.items() if everything or build.always)
     for name in names:  # the list grows
-        for base in sorted(_bases(builds[name]).difference(names)):
+        for base in sorted(bases_of(builds[name]).difference(names)):
             if base not in builds:  # a builder would pull a stranger's image of that name
                 raise InvalidInput(
                     f"{builds[name].place}: {name} is built from the service {base!r}, but no "
@@ -225,7 +225,7 @@ def _build_image(
         )
     _check_folder(job)
     keep_keys_out(job.build, builder)
-    if job.build.pull and (bases := ", ".join(sorted(_bases(job.build)))):
+    if job.build.pull and (bases := ", ".join(sorted(bases_of(job.build)))):
         note(
             f"warning: {where}: {job.service} is built without `pull`, which would take the image "
             f"of {bases} from a registry; `docker pull` updates its other base images"
@@ -303,7 +303,7 @@ def _values(job: Job) -> Iterator[str]:
     if build.no_cache:
         yield "--no-cache"
     # The builder would take the previous build of a service from its registry, or mix the two.
-    if build.pull and not _bases(build):
+    if build.pull and not bases_of(build):
         yield "--pull"
 
 
@@ -362,7 +362,7 @@ def _in_order(wanted: Mapping[str, Job], needs: Mapping[str, set[str]]) -> Itera
         ready = [
             name
             for name, job in wanted.items()
-            if name not in done and _bases(job.build) & wanted.keys() <= done
+            if name not in done and bases_of(job.build) & wanted.keys() <= done
         ]
         if not ready:
             names = ", ".join(sorted(wanted.keys() - done))
@@ -372,7 +372,8 @@ def _in_order(wanted: Mapping[str, Job], needs: Mapping[str, set[str]]) -> Itera
             yield wanted[name]
 
 
-def _bases(build: BuildSpec) -> set[str]:
+def bases_of(build: BuildSpec) -> set[str]:
+    """The services whose images the build uses."""
     contexts = build.additional_contexts.values()
     return {
         each.removeprefix(SERVICE_CONTEXT) for each in contexts if each.startswith(SERVICE_CONTEXT)

@@ -48,7 +48,8 @@ class EarlierBuilds:
         self._records = read_records()
         self._settings: dict[str, list[Mapping[str, str]]] = {}
         """Those of the manifest, by the name of the image."""
-        whole = loaded.whole or loaded
+        whole = loaded.all_profiles or loaded.whole or loaded
+        self._may_lack_builds = bool(whole.unselected)
         for service in whole.app.services:
             if (build := whole.builds.get(service.name)) is not None:
                 for name in map(normal_name, (service.task.container.image, *build.tags)):
@@ -100,11 +101,16 @@ class EarlierBuilds:
         name = normal_name(question.image)
         runs = [one for one in self._running.values() if one.name == name]
         others = [one for one in runs if not pin.is_same(one.digest)]
-        if name not in self._settings or (runs and not others):
+        is_declared = name in self._settings
+        if not (is_declared or self._may_lack_builds) or (runs and not others):
             return None
         if (record := self._record(name, pin.digest)) is None:
             return None
-        if record.purpose != self._purpose and others == runs:
+        is_foreign = record.purpose != self._purpose and others == runs
+        if not is_declared:  # a service of another profile may build it
+            is_own = is_foreign and record.purpose.app == self._purpose.app
+            return _Foreign(self._named(record), [], None) if is_own else None
+        if is_foreign:
             differences = min(map(record.differences, self._settings[name]), key=len)
             usable = (one for one in runs if "@" in one.digest or one.suits(question))
             return _Foreign(self._named(record), differences, next(usable, None))

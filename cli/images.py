@@ -114,7 +114,7 @@ async def _resolved(
     here = _Here(at, loaded, options, built)
     running = await _running(client, environment, loaded.app.name)
     found = await _find(client, environment, loaded, here, running)
-    if (loaded.whole or loaded).builds:
+    if (whole := loaded.whole or loaded).builds or whole.unselected:
         earlier = EarlierBuilds(at, loaded, _purpose(client, environment, loaded), running)
         doubtful = {each: pin for each, pin in found.items() if not here.is_final(each, pin)}
         found |= await asyncio.to_thread(earlier.checked, doubtful, only_look=options.only_look)

@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
+from cli.build import bases_of
 from orb.colocation import joined_by
 
 if TYPE_CHECKING:
@@ -26,6 +27,7 @@ def _missing(whole: "Loaded", enabled: set[str]) -> Iterator[str]:
     for service in whole.app.services:
         if service.name not in off:
             required = (one.service for one in service.depends_on if one.required)
-            yield from (
-                one for one in (*required, *joined_by(service.task.container)) if one in off
-            )
+            build = whole.builds.get(service.name)
+            bases = () if build is None else sorted(bases_of(build))
+            joined = joined_by(service.task.container)
+            yield from (one for one in (*required, *joined, *bases) if one in off)

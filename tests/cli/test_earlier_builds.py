@@ -298,6 +298,7 @@ def test_a_new_service_gets_the_other_build_with_a_warning(laptop: Laptop) -> No
 def test_an_app_does_not_get_a_part_of_another_version(laptop: Laptop) -> None:
     laptop.manifest(".", "{target: small}")
     add_service(laptop.home, "api: {build: .}")
+    add_service(laptop.home, f"always: {{image: '{IMAGE}'}}")
     add_service(laptop.home, f"worker: {{image: '{IMAGE}'}}")
     laptop.engine.add("shop-api:latest", b"an image")
     laptop.build("staging")
@@ -342,6 +343,7 @@ def test_only_the_build_of_a_colleague_is_replaced_with_a_warning(laptop: Laptop
     assert laptop.to_prod() == ([second], [warning])
     services_run(laptop.cluster, {"web": first})
     assert laptop.to_prod() == ([second], [])
+    add_service(laptop.home, f"always: {{image: '{IMAGE}'}}")
     add_service(laptop.home, f"worker: {{build: ., image: '{IMAGE}'}}")
     services_run(laptop.cluster, {"web": RUNS, "worker": second})
     assert laptop.to_prod() == ([second] * 2, [warning])
@@ -389,3 +391,17 @@ def test_a_build_is_recorded_also_where_files_cannot_be_locked(
     laptop.manifest(".")
     built = laptop.build("staging")
     assert laptop.to_prod() == ([built], [uses(STAGING)])
+
+
+@pytest.mark.parametrize("needs", ["[]", "[db]"])
+def test_a_build_of_a_service_in_another_profile_is_noticed(laptop: Laptop, needs: str) -> None:
+    """Its settings are only known if all profiles had to be read."""
+    write(laptop.home, f"image: {IMAGE}", "build: {args: {API: staging}}", "profiles: [web]")
+    add_service(laptop.home, f"db: {{image: '{IMAGE}', profiles: [db]}}")
+    add_service(laptop.home, f"always: {{image: '{IMAGE}'}}")
+    add_service(laptop.home, f"worker: {{image: '{IMAGE}', profiles: [w], depends_on: {needs}}}")
+    Path("compose.prod.yaml").write_text("services: {web: {build: {args: {API: prod}}}}")
+    laptop.build("staging", "--profile", "*")
+    result = laptop.orbctl("apply", "-d", "-e", "prod", "worker")
+    said = uses(STAGING) if needs == "[]" else f"was made for {STAGING}, with other settings"
+    assert (result.exit_code, said in result.stderr) == (int(needs != "[]"), True), result.stderr
