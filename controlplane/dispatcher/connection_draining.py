@@ -97,6 +97,8 @@ class Handover:
     # --- events --------------------------------------------------------------------------------
     def routes_changed(self, now: Millis) -> None:
         """Record a new version of the routes."""
+        if self._unheard_until is None:
+            self._unheard_until = Millis(now + self._acknowledge_ms)
         self._versions.append(self._routes.version)
         self._times.append(now)
         if len(self._versions) > 2 * CHANGES_MAX:
@@ -157,8 +159,6 @@ class Handover:
 
     def release(self, now: Millis) -> list[Task]:
         """The tasks that may be told to stop now."""
-        if self._unheard_until is None:
-            self._unheard_until = Millis(now + self._acknowledge_ms)
         if not self.leaving:
             self._unplaced.clear()
             return []
