@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from itertools import islice
 
 from controlplane.reconcilers.absent_nodes import awaited_nodes
 from controlplane.reconcilers.allowed_failures import failed_replicas, may_fail
@@ -74,8 +75,20 @@ def releases(survey: Survey) -> Iterator[Ruling]:
         elif _has_recovered(survey, release):
             yield _ruling(release, ReleaseStatus.DONE)
         elif release.status is ReleaseStatus.FAILED:
-            back = late_rollback(survey, release, list(_judged_services(survey, release)))
-            yield from (back,) if back else ()
+            services = list(_judged_services(survey, release))
+            back = late_rollback(survey, release, services)
+            yield from (back,) if back else islice(_failing_too(survey, release, services), 1)
+
+
+def _failing_too(survey: Survey, release: Release, services: Sequence[Service]) -> Iterator[Ruling]:
+    """Reject canaries that serve worse after the release has failed for another reason."""
+    for service in services if survey.state.rules >= FAILED_STEPS_RULES else ():
+        is_open = is_in_steps(service) and not service.rollout.has_failed
+        if is_open and (why := serves_worse(survey, release, service)):
+            both = Failure(
+                f"{release.message}; {service.key.service}: {why}", release.failed_replica
+            )
+            yield _failed_by(survey, release, service, both)
 
 
 def _judge(survey: Survey, release: Release) -> Iterator[Ruling]:

@@ -239,7 +239,8 @@ class OpenService:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SetReleaseStatus:
-    """Set the status of a release that is still ROLLING, or that FAILED but is DONE after all."""
+    """Set the status of a release that is still ROLLING, or that FAILED but is DONE after all or
+    has another cause *in_steps*."""
 
     app: AppKey
     number: int

@@ -27,7 +27,8 @@ def note_cause(state: State, release: Release, name: str) -> None:
 def rejected(state: State, release: Release) -> list[str]:
     """The services whose canaries had requests and have failed the release, other than by a single
     replica. Only a person may try them again: with fewer requests, the gate could pass."""
-    services = () if release.failed_replica else _in_failed_steps(state, release)
+    crashed, _, _ = (release.failed_replica or "").partition("/")
+    services = (one for one in _in_failed_steps(state, release) if one.key.service != crashed)
     return [one.key.service for one in services if one.rollout.has_failed and weight_of(one)]
 
 

@@ -192,13 +192,14 @@ def current(state: State, key: AppKey) -> Release | None:
 
 
 def set_release_status(state: State, stamp: Stamp, command: SetReleaseStatus) -> Answer:
-    """Set the status of a rolling release, or mark the current one as done after all."""
+    """Set the status of a rolling release, or revise that of the current one if it has failed."""
     release = state.releases.get(command.app, {}).get(command.number)
     if release is None:
         return Refused(f"{command.app.app} has no release {command.number}", missing=True)
     is_current = state.apps[command.app].release == release.number
-    has_come_true = release.status is ReleaseStatus.FAILED and command.status is ReleaseStatus.DONE
-    if release.status is not ReleaseStatus.ROLLING and not (is_current and has_come_true):
+    is_revised = command.status is ReleaseStatus.DONE or bool(command.in_steps)
+    may_change = is_current and release.status is ReleaseStatus.FAILED and is_revised
+    if release.status is not ReleaseStatus.ROLLING and not may_change:
         return Refused(f"release {release.number} is {release.status.name}, not ROLLING")
     if command.status is ReleaseStatus.ROLLING:
         return Applied(number=release.number, changed=False)

@@ -100,6 +100,18 @@ def test_scaling_continues_the_steps_if_another_service_has_failed_the_release()
     assert (toy.release(), revisions(toy)) == ((3, S.DONE, ""), [2])
 
 
+def test_a_canary_is_also_rejected_after_another_service_has_failed_the_release():
+    toy = at_first_step()
+    late = {"message": "api is late", "failed_replica": "api/1"}
+    toy.behaviour = lambda t: failed(t) if (t.replica.owner, t.revision) == (WEB, 1) else None
+    toy.do(SetReleaseStatus(app=WEB.owner, number=2, status=S.FAILED, **late))
+    toy.traffic = {(WEB, 2): Measured(requests=1_000, errors=1_000)}
+    toy.run(20)
+    toy.behaviour = lambda _: None
+    why = "api is late; web: 100 % of 1000 requests failed; 1 % are allowed"
+    assert (reject(toy).release(), revisions(toy)) == ((2, S.FAILED, why), [1])
+
+
 def test_a_canary_is_also_rejected_if_the_rollback_has_nothing_to_restore():
     toy = Toy()
     toy.apply_app(web(replicas=1, rollout=SLOW), API)
