@@ -73,6 +73,8 @@ class Session:
         self._patience = Patience()
         self._failed = ""
         """The server that failed last."""
+        self._tried: set[str] = set()
+        """The servers that have failed in this round. Two that hang could otherwise take turns."""
         self._unanswered = 0
         """Consecutive attempts without a session."""
         self._warned_at = -WARN_EVERY_MS / 1000
@@ -108,15 +110,17 @@ class Session:
         return ""
 
     async def _next_address(self, probes: asyncio.TaskGroup) -> str:
-        """The next server in turn, but not the one that has just failed if there are others."""
+        """The next server in turn, but none that has failed while others have not been tried."""
         known = self._addresses
         if self._unanswered >= len(known):
             told = await self._named.reachable(self._told, probes)
             known = list(dict.fromkeys((*known, *told)))
+        if self._tried.issuperset(known):
+            self._tried = {self._failed}
         for _ in known:
             self._turn += 1
             address = known[self._turn % len(known)]
-            if address != self._failed:
+            if address not in self._tried:
                 return address
         return known[0]
 
@@ -195,6 +199,7 @@ class Session:
                 self._check_cluster(first.welcome, address)
             self.server, self._unanswered, self._detours = address, 0, 0
             self._patience.succeeded()
+            self._tried.clear()
             self._named.note_session()
             await run_until_first_ends(
                 streams.run(),  # first, so that it is ready when the server requests a stream
@@ -316,6 +321,7 @@ class Session:
 
     def _note_failure(self, address: str, why: str) -> None:
         self._failed = address
+        self._tried.add(address)
         self._unanswered += 1
         self._named.doubt(address)
         log.debug("a session failed", server=address, why=why)

@@ -493,6 +493,23 @@ def test_where_all_are_silent_the_patience_grows() -> None:
     with_bench(story, "a:1", "b:1")
 
 
+@pytest.mark.parametrize("number", range(4))
+def test_a_leader_that_hangs_is_tried_again_only_after_all_others(number: int) -> None:
+    addresses = [f"{name}:1" for name in "abcde"]
+
+    async def story(bench: Bench) -> None:
+        leader = [one for one in addresses if one != bench.servers.dialled[0]][number]
+        bench.link.say(LinkBroken("not me", leader=leader))
+        await asyncio.sleep(0.001)
+        bench.link.say(pb.ServerMessage(welcome=pb.Welcome()))
+        await asyncio.sleep(0.001)
+        bench.link.say(LinkBroken("ping timeout"))
+        await asyncio.sleep(600)
+        assert sorted(bench.servers.dialled[1:6]) == addresses
+
+    with_bench(story, *addresses)
+
+
 def test_a_server_that_has_just_failed_is_not_the_next_one() -> None:
     async def story(bench: Bench) -> None:
         for _ in range(6):
