@@ -298,7 +298,6 @@ def test_a_new_service_gets_the_other_build_with_a_warning(laptop: Laptop) -> No
 def test_an_app_does_not_get_a_part_of_another_version(laptop: Laptop) -> None:
     laptop.manifest(".", "{target: small}")
     add_service(laptop.home, "api: {build: .}")
-    add_service(laptop.home, f"always: {{image: '{IMAGE}'}}")
     add_service(laptop.home, f"worker: {{image: '{IMAGE}'}}")
     laptop.engine.add("shop-api:latest", b"an image")
     laptop.build("staging")
@@ -343,7 +342,6 @@ def test_only_the_build_of_a_colleague_is_replaced_with_a_warning(laptop: Laptop
     assert laptop.to_prod() == ([second], [warning])
     services_run(laptop.cluster, {"web": first})
     assert laptop.to_prod() == ([second], [])
-    add_service(laptop.home, f"always: {{image: '{IMAGE}'}}")
     add_service(laptop.home, f"worker: {{build: ., image: '{IMAGE}'}}")
     services_run(laptop.cluster, {"web": RUNS, "worker": second})
     assert laptop.to_prod() == ([second] * 2, [warning])
