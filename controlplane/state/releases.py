@@ -205,6 +205,9 @@ def set_release_status(state: State, stamp: Stamp, command: SetReleaseStatus) ->
         return Applied(number=release.number, changed=False)
     blame = Blame(failed_replica=command.failed_replica)
     set_status(state, stamp, release, command.status, command.message, blame)
+    if command.status is release.status:  # a late rollback counts from the first failure
+        kept = state.releases[release.app]
+        kept[release.number] = replace(kept[release.number], status_since=release.status_since)
     failed_steps.note_cause(state, release, command.in_steps)
     return Applied(number=release.number)
 

@@ -105,11 +105,13 @@ def test_a_canary_is_also_rejected_after_another_service_has_failed_the_release(
     late = {"message": "api is late", "failed_replica": "api/1"}
     toy.behaviour = lambda t: failed(t) if (t.replica.owner, t.revision) == (WEB, 1) else None
     toy.do(SetReleaseStatus(app=WEB.owner, number=2, status=S.FAILED, **late))
+    failed_at = toy.now
     toy.traffic = {(WEB, 2): Measured(requests=1_000, errors=1_000)}
     toy.run(20)
     toy.behaviour = lambda _: None
     why = "api is late; web: 100 % of 1000 requests failed; 1 % are allowed"
     assert (reject(toy).release(), revisions(toy)) == ((2, S.FAILED, why), [1])
+    assert toy.state.releases[WEB.owner][2].status_since == failed_at  # or a late rollback is later
 
 
 def test_a_canary_is_also_rejected_if_the_rollback_has_nothing_to_restore():
