@@ -260,8 +260,9 @@ def load_manifest(
                 raise
             loaded = load(ALL_PROFILES)  # all services, or required ones, may have other profiles
             known = {one.name for one in loaded.app.services}
-            if all(service_named(loaded, name) in known for name in services):  # else refused later
-                needed = load(needed_profiles(loaded, with_own(loaded)))
+            named = [service_named(loaded, name) for name in services]
+            if known.issuperset(named):  # else refused later
+                needed = load(needed_profiles(loaded, with_own(loaded), named))
                 loaded = replace(needed, all_profiles=loaded)
     note_attempt(loaded.app.name)
     asked_for = [each for each in loaded.notes if each not in loaded.defaults]

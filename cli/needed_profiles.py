@@ -6,28 +6,43 @@ from typing import TYPE_CHECKING
 
 from cli.build import bases_of
 from orb.colocation import joined_by
+from orb.spec import ServiceSpec
 
 if TYPE_CHECKING:
     from orb.manifest import Loaded
 
 
-def needed_profiles(whole: "Loaded", wanted: Iterable[str]) -> tuple[str, ...]:
+def needed_profiles(
+    whole: "Loaded", wanted: Iterable[str], named: Iterable[str]
+) -> tuple[str, ...]:
     """The *wanted* profiles, and one for each service that an enabled one requires. *whole* is the
     manifest with all profiles. Optional dependencies enable none: they may overwrite data."""
     enabled = list(wanted)
+    built = _built_for(whole, named)
     sizes = Counter(one for its in whole.profiles.values() for one in its)
-    while missing := next(_missing(whole, set(enabled) or {""}), None):
+    while missing := next(_missing(whole, set(enabled) or {""}, built), None):
         enabled = [*(enabled or [""]), min(whole.profiles[missing], key=sizes.__getitem__)]
     return tuple(enabled)
 
 
-def _missing(whole: "Loaded", enabled: set[str]) -> Iterator[str]:
-    """The services without an enabled profile that enabled ones require."""
+def _missing(whole: "Loaded", enabled: set[str], built: list[str]) -> Iterator[str]:
+    """The services without an enabled profile that enabled ones require, or are among *built*."""
     off = {name for name, its in whole.profiles.items() if its and enabled.isdisjoint(its)}
+    yield from (name for name in built if name in off)
     for service in whole.app.services:
         if service.name not in off:
-            required = (one.service for one in service.depends_on if one.required)
-            build = whole.builds.get(service.name)
-            bases = () if build is None else sorted(bases_of(build))
-            joined = joined_by(service.task.container)
-            yield from (one for one in (*required, *joined, *bases) if one in off)
+            yield from (name for name in _required_by(service) if name in off)
+
+
+def _built_for(whole: "Loaded", named: Iterable[str]) -> list[str]:
+    """The *named* services, with those that they require or are built from."""
+    known, found = {one.name: one for one in whole.app.services}, list(named)
+    for name in found:  # the list grows
+        bases = bases_of(whole.builds[name]) if name in whole.builds else ()
+        found += sorted({*_required_by(known[name]), *bases}.intersection(known).difference(found))
+    return found
+
+
+def _required_by(service: ServiceSpec) -> Iterator[str]:
+    yield from (one.service for one in service.depends_on if one.required)
+    yield from joined_by(service.task.container)
