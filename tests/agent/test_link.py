@@ -236,11 +236,12 @@ def test_the_certificate_of_another_node_is_ignored(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("restarts", [False, True])
-@pytest.mark.parametrize("wrong", ["older", "other"])
+@pytest.mark.parametrize("wrong", ["older", "other", "dated ahead"])
 def test_the_accepted_certificate_stays_if_the_wrong_files_are_copied(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, wrong: str, *, restarts: bool
 ) -> None:
-    """The older one may be from before `orbctl forget`."""
+    """The older one may be from before `orbctl forget`. If the accepted one is dated ahead, an
+    older one is a renewal after the clock was corrected, and is used."""
     shown: list[str] = []
 
     async def session(_requests: AsyncIterator[pb.AgentMessage], context: Context) -> None:
@@ -250,8 +251,8 @@ def test_the_accepted_certificate_stays_if_the_wrong_files_are_copied(
     async def story(address: str, folder: Path, _servicer: Servicer) -> None:
         authority = Authority.load(tmp_path / "ca")
         accepted = authority.issue(Identity("node", "n1"), folder).certificate.read_text()
-        times = {accepted.encode(): Millis(2)}
-        other_at = Millis(1 if wrong == "older" else 3)
+        times = {accepted.encode(): Millis(2**60 if wrong == "dated ahead" else 2)}
+        other_at = Millis(3 if wrong == "other" else 1)
         monkeypatch.setattr(own_certificate, "created_at", lambda pem: times.get(pem, other_at))
         dial = dial_with(folder, "n1", tmp_path / "memory")
         for _ in range(2):
@@ -259,9 +260,9 @@ def test_the_accepted_certificate_stays_if_the_wrong_files_are_copied(
             await link.session().receive()
             assert not await link.is_outdated()
             await link.close()
-            authority.issue(Identity("node", "n1" if wrong == "older" else "n2"), folder)
+            authority.issue(Identity("node", "n2" if wrong == "other" else "n1"), folder)
             dial = dial_with(folder, "n1", tmp_path / "memory") if restarts else dial
-        assert shown == [accepted] * 2
+        assert [one == accepted for one in shown] == [True, wrong != "dated ahead"]
 
     with_server(tmp_path, session, story)
 
