@@ -34,6 +34,7 @@ SIMULATION = "tests/simulation/test_seeds.py tests/simulation/test_mixed.py"
 MIXED = "tests/simulation/test_mixed.py"
 DEAD_AGENTS = "tests/simulation/test_dead_agents.py"
 FULL_NODES = "tests/reconcilers/test_full_nodes.py"
+BAD_CANARIES = "tests/reconcilers/test_bad_canaries.py"
 TOOLS = "tests/properties/test_tools_of_profiles.py"
 BUGS = (
     Bug(
@@ -308,6 +309,27 @@ BUGS = (
         "return is_outgoing(state, service.key) and is_idle_work(state, service)",
         "return False",
         TOOLS,
+    ),
+    Bug(
+        "failing-step-passes",
+        "controlplane/reconcilers/steps.py",
+        "if verdict.worse and (weights(survey.state, service) or _is_watched(survey, service)):",
+        "if False:",
+        BAD_CANARIES,
+    ),
+    Bug(
+        "scaling-retries-canary",
+        "controlplane/state/releases.py",
+        "if origin == DECLARED and failed_steps.stays_failed(state, before, spec):",
+        "if False:",
+        BAD_CANARIES,
+    ),
+    Bug(
+        "good-version-stays-away",
+        "controlplane/reconcilers/returning.py",
+        "return service.rollout.has_failed or (rollout is not None and rollout.approve)",
+        "return False",
+        BAD_CANARIES,
     ),
 )
 

@@ -7,6 +7,7 @@ from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.unreachable import judge_reach
 from controlplane.state.shares import is_in_steps, steps_of, weight_of, weights
 from controlplane.state.tables import Release, Service
+from orb.lifecycle import ReleaseStatus
 from orb.spec import FailureAction
 
 
@@ -24,7 +25,8 @@ def _is_measured(survey: Survey, release: Release, service: Service) -> bool:
     is_canary = is_in_steps(service) and weights(survey.state, service)  # needs no good release
     if not (service.spec.rollout and (is_canary or is_watched(survey.state, release, service))):
         return False
-    return not steps_of(service) or weight_of(service) > 0
+    has_failed = release.status is ReleaseStatus.FAILED  # it may serve alone before its first step
+    return has_failed or not steps_of(service) or weight_of(service) > 0
 
 
 def leaves_a_doubt(survey: Survey, service: Service) -> bool:

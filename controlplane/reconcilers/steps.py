@@ -12,7 +12,7 @@ from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.unreachable import judge_reach
 from controlplane.routing.traffic import WINDOW_MS
 from controlplane.state.commands import AdvanceRollout
-from controlplane.state.shares import is_at_last_step, is_in_steps, steps_of
+from controlplane.state.shares import is_at_last_step, is_in_steps, steps_of, weights
 from controlplane.state.sidecars import missing_sidecar
 from controlplane.state.tables import Service, State
 from orb.ids import Millis
@@ -113,6 +113,8 @@ def _why_observed(survey: Survey, service: Service, spec: RolloutSpec, reached_a
     if (reach.is_doubtful or reach.worse) and _is_watched(survey, service):
         return ""
     verdict = judge_view(survey.view, service)
+    if verdict.worse and (weights(survey.state, service) or _is_watched(survey, service)):
+        return ""  # the release fails or is paused in this pass
     patience, shifted = BAKES_MAX * spec.bake_ms, survey.view.jumps.shifted
     if verdict.is_doubtful and survey.now < shifted(reached_at) + patience:
         return ""

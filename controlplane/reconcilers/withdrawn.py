@@ -10,7 +10,7 @@ from dataclasses import replace
 from controlplane.reconcilers.dependencies import is_opening
 from controlplane.reconcilers.fitting import why_it_fits_nowhere
 from controlplane.reconcilers.replica_tasks import Place, is_over, next_try_at, stops_first
-from controlplane.reconcilers.returning import has_finished_with, is_withdrawn
+from controlplane.reconcilers.returning import has_failed_canary, has_finished_with, is_withdrawn
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.updated import has_data
 from controlplane.state.last_tasks import ended_by_itself
@@ -50,8 +50,11 @@ def _target(survey: Survey, service: Service, places: Sequence[Place]) -> int | 
     The newest must have reached its step first."""
     release, good = survey.release_of(service), survey.retained_revision(service)
     status = survey.status_for(service)
-    if release is None or good is None or release.paused_by or status is ReleaseStatus.FAILED:
+    if release is None or good is None or release.paused_by:
         return None
+    if status is ReleaseStatus.FAILED:
+        may_return = has_failed_canary(service, status)
+        return good if may_return and not has_data(survey.state, service, good) else None
     if is_opening(survey, service):
         return None  # its first step chooses replicas in the next pass
     if not has_data(survey.state, service, good):

@@ -59,6 +59,7 @@ class Toy:
     data_waited_at: Millis = Millis(0)
     traffic: dict[SpecKey, Measured] = field(default_factory=dict)
     """What the proxies have measured, as the test wants it."""
+    step_traffic: Mapping[SpecKey, Measured] = field(default_factory=dict)
     used: Collection[SpecKey] = ()
     outages: Mapping[ServiceKey, Outage] = field(default_factory=dict)
     workloads: Mapping[ServiceKey, Workload] = field(default_factory=dict)
@@ -116,6 +117,7 @@ class Toy:
                 why_data_waits=self.why_data_waits,
                 data_waited_at=self.data_waited_at,
                 traffic=self.traffic,
+                step_traffic=self.step_traffic,
                 used=self.used,
                 outages=self.outages,
                 workloads=self.workloads,

@@ -8,10 +8,11 @@ from controlplane.state.commands import RestartServices, ScaleService, SetReleas
 from controlplane.state.view import Measured
 from orb.ids import Millis
 from orb.lifecycle import Availability, TaskState
+from orb.spec import FailureAction, UpdateConfig, UpdateOrder
 from orb.work import Report
 from tests.factories import a_service_key, a_service_spec
 from tests.reconcilers.settling import Toy, failed
-from tests.reconcilers.test_steps import CANARY, GOES_ON, WEB, S, shares, steer, web
+from tests.reconcilers.test_steps import CANARY, GOES_ON, WEB, S, a_toy, shares, steer, web
 
 SLOW = replace(CANARY, bake_ms=Millis(300_000))
 API = a_service_spec("api", replicas=1)
@@ -122,6 +123,7 @@ def test_a_canary_is_also_rejected_if_the_rollback_has_nothing_to_restore():
     toy.run(30, 2_000)
     reject(toy).do(ScaleService(service=a_service_key("api"), replicas=2))
     assert toy.release()[:2] == (3, S.FAILED)
+    assert toy.release()[2].count("requests failed") == 1  # rejected at once, not in a second pass
 
 
 def test_scaling_another_service_does_not_roll_it_out():
@@ -169,3 +171,55 @@ def test_a_promotion_from_before_the_failure_does_not_count():
     steer(reject(toy), Steering.RESUME)
     toy.run(200, 5_000)
     assert (toy.release()[1], sorted(revisions(toy))) == (S.ROLLING, [1, 2])
+
+
+@pytest.mark.parametrize("steps", [(20, 50, 100), (100,)])
+def test_a_step_does_not_end_when_the_gate_pauses_it_again(steps):
+    pauses = UpdateConfig(failure_action=FailureAction.PAUSE)
+    rollout = replace(CANARY, steps=steps)
+    toy = a_toy(web(update=pauses, rollout=rollout))
+    toy.apply_app(web("app:v2", update=pauses, rollout=rollout))
+    toy.traffic = {(WEB, 2): Measured(requests=1_000, errors=1_000)}
+    toy.run(100, 2_000)
+    before = (toy.release(), shares(toy), toy.living())
+    assert before[0][1] is S.PAUSED
+    for _ in range(3):
+        steer(toy, Steering.RESUME)
+        toy.run(100, 2_000)
+        assert (toy.release(), shares(toy), toy.living()) == before
+    toy.traffic = {(WEB, 2): Measured(requests=1_000)}
+    steer(toy, Steering.RESUME)
+    toy.run(100, 2_000)
+    assert (toy.release(), revisions(toy)) == ((2, S.DONE, ""), [2] * 5)
+
+
+def test_the_good_version_also_replaces_the_canary_of_an_earlier_failed_release():
+    toy = reject(at_first_step())
+    toy.do(ScaleService(service=WEB, replicas=3))
+    toy.behaviour = lambda t: failed(t) if (t.replica.owner, t.revision) == (WEB, 1) else None
+    toy.run(30)
+    assert revisions(toy) == [2, 2, 2]
+    toy.apply_app(web("app:v3", replicas=3, update=GOES_ON, rollout=SLOW), API)
+    toy.traffic = {(WEB, 4): Measured(requests=1_000, errors=1_000)}
+    toy.run(10)
+    toy.log.clear()
+    toy.run(600, 2_000)
+    assert toy.log.count("CreateTasks") < 60  # it backs off
+    toy.behaviour = lambda _: None
+    toy.run(400, 5_000)
+    assert (toy.release()[:2], revisions(toy)) == ((4, S.FAILED), [1, 1, 1])
+
+
+def test_a_version_that_crashed_before_its_first_step_does_not_recover_while_it_fails_requests():
+    update = replace(GOES_ON, order=UpdateOrder.STOP_FIRST)
+    toy = a_toy(web(replicas=1, update=update))
+    toy.behaviour = lambda task: failed(task) if task.revision == 2 else None
+    toy.apply_app(web("app:v2", replicas=1, update=update))
+    toy.run(30)
+    toy.behaviour = lambda _: None
+    toy.traffic = {(WEB, 2): Measured(requests=1_000, errors=1_000)}
+    toy.run(400, 5_000)
+    assert (toy.release()[:2], revisions(toy)) == ((2, S.FAILED), [2])
+    toy.traffic = {(WEB, 2): Measured(requests=1_000)}
+    toy.run(10)
+    assert toy.release()[:2] == (2, S.DONE)
