@@ -1,10 +1,13 @@
 """Data in a `VOLUME` of the image, beside containers that this agent has not created."""
 
+import asyncio
+import contextlib
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any
 
 import docker
+import docker.errors
 import pytest
 from docker.models.containers import Container
 
@@ -242,6 +245,45 @@ def test_a_second_writer_is_refused_however_the_image_writes_its_folder(
         on(cluster, steps)
     finally:
         other.remove(force=True)
+
+
+@pytest.mark.parametrize("remedy", ["update", "remove"])
+def test_a_stopped_container_is_named_while_the_engine_would_start_it_on_the_data(
+    engine: docker.DockerClient, cluster: str, image: str, remedy: str
+) -> None:
+    name = engine.volumes.create(f"orb-test-{cluster}", labels={"orb.cluster": cluster}).name
+    volume = VolumeSpec(name=name, external=True)
+    mounts = (Mount(kind=MountKind.VOLUME, source=name, target="/db", volume=volume),)
+    always, harmless = (
+        engine.containers.run(
+            image, detach=True, volumes=[f"{name}:/db"], restart_policy={"Name": policy}
+        )
+        for policy in ("always", "unless-stopped")
+    )
+
+    async def steps(runtime: DockerRuntime) -> None:
+        for one in (always, harmless):
+            one.stop(timeout=0)
+        assert (await runtime.start(assignment(1, image=image, mounts=mounts))).running
+        await runtime.list()
+        assert runtime.trouble == (
+            f"the stopped container {always.name} has `restart: always` and the data of "
+            f"default/shop/web/1 in {name}: at the engine's next start both write there, which "
+            f"damages the data; `docker update --restart=no {always.name}` on this node prevents "
+            "that"
+        )
+        always.remove() if remedy == "remove" else always.update(restart_policy={"Name": "no"})
+        async with asyncio.timeout(LONG):
+            while await runtime.list() and runtime.trouble:
+                pass
+        assert runtime.trouble == ""
+
+    try:
+        on(cluster, steps)
+    finally:
+        for one in (always, harmless):
+            with contextlib.suppress(docker.errors.NotFound):
+                one.remove(force=True)
 
 
 def test_a_second_writer_is_refused_after_an_interrupted_start(

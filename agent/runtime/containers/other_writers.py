@@ -8,7 +8,8 @@ programs of the same image do not count, such as a backup or a shell.
 
 import contextlib
 import re
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping, Sequence
+from functools import partial
 from os.path import isfile, realpath
 from posixpath import basename
 from typing import Any, Final
@@ -22,6 +23,7 @@ from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.images import Images, OfImage
 from agent.runtime.containers.listed_states import MAY_RUN
 from agent.runtime.containers.postgres_folders import subpath_of
+from agent.runtime.containers.stopped_writers import StoppedWriters, will_start_again
 from agent.runtime.containers.tasks import has_labels_of_image
 from agent.runtime.lookups import Lookups
 from orb.images import full_name
@@ -38,7 +40,7 @@ _SWARM_SERVICE: Final = "com.docker.swarm.service.name"
 
 
 class OtherWriters:
-    """The running containers of an engine that are not of this cluster."""
+    """The containers of an engine that are not of this cluster."""
 
     def __init__(self, engine: Engine, owner: Owner, images: Images) -> None:
         self._engine = engine
@@ -46,6 +48,7 @@ class OtherWriters:
         self._images = images
         self._links: Lookups[str] = Lookups()
         self._files: Lookups[bool] = Lookups()
+        self.stopped = StoppedWriters(engine)
 
     async def refuse(self, assignment: Assignment, declared: Collection[str]) -> None:
         """Raise RuntimeFailure if one runs the task's program on its data. *declared* are the
@@ -61,20 +64,43 @@ class OtherWriters:
         }
         if not wanted:
             return
+        writers = partial(self._writers, assignment, wanted, declared)
+        async for other, place in writers(MAY_RUN, self._if_running):
+            raise _refusal(other, place)
+        with contextlib.suppress(RuntimeFailure):  # a damaged one must not keep a database down
+            async for other, place in writers(("exited",), self._if_returning):
+                self.stopped.note(other, assignment.replica, place)
+
+    async def _writers(
+        self,
+        assignment: Assignment,
+        wanted: Mapping[str, Mount],
+        declared: Collection[str],
+        states: Sequence[str],
+        inspect: Callable[[Container], Awaitable[Container | None]],
+    ) -> AsyncIterator[tuple[Container, str]]:
+        """The inspected containers in these *states* that have the task's program and the data of
+        a *wanted* mount, each with the place of that data."""
         api = await self._engine.connect()
-        may_run = {"status": list(MAY_RUN)}
-        for listed in await self._engine.read(api.containers, all=True, filters=may_run):
+        filters = {"status": list(states)}
+        for listed in await self._engine.read(api.containers, all=True, filters=filters):
             for theirs in () if await self._is_task(listed) else listed.get("Mounts") or ():
                 mount = wanted.get(theirs["Destination"])
                 if not (mount and theirs.get("RW") and await self._is_one_place(theirs, mount)):
                     continue
                 with contextlib.suppress(docker.errors.NotFound):  # it has just been removed
-                    if not (other := await self._if_running(listed)):
+                    if not (other := await inspect(listed)):
                         continue
                     is_same = subpath_of(other, mount.target) == normal(mount.subpath)
                     is_data = mount.target in declared or _may_be_data(other, mount, assignment)
                     if is_same and is_data and await self._runs_the_same(other, assignment):
-                        raise _refusal(other, theirs.get("Name") or normal(theirs["Source"]))
+                        yield other, theirs.get("Name") or normal(theirs["Source"])
+
+    async def _if_returning(self, listed: Container) -> Container | None:
+        """Its inspection if the engine will start it again."""
+        api = await self._engine.connect()
+        found: Container = await self._engine.read(api.inspect_container, listed["Id"])
+        return found if will_start_again(found) else None
 
     async def _if_running(self, listed: Container) -> Container | None:
         """Its inspection if it runs: on a full disk, the list does not tell. A damaged one that has

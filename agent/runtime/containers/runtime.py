@@ -125,7 +125,7 @@ class DockerRuntime:
         """A problem of this machine although the engine answers; empty if there is none."""
         rules, wider = (self._rules.trouble, self._rules.wider) if self._rules else ("", "")
         worst = self._volumes.trouble or rules or self._former.trouble or self._differing
-        dangers = (self._conflicts.trouble, self._copies.trouble)
+        dangers = (self._conflicts.trouble, self._copies.trouble, self._writers.stopped.trouble)
         delays = (self._pauses, self._checks.trouble, self._volumes.listing.trouble)
         return "; also, ".join(filter(None, (*dangers, *delays, worst, wider)))
 
@@ -234,6 +234,7 @@ class DockerRuntime:
         self._task_ports.forget(closed.difference(one["Id"] for one in found.values()))
         self._pauses = pauses_of(found.values())
         await self._conflicts.check(found.values())
+        await self._writers.stopped.check(found.values())
         known = {container["Id"] for container in found.values()}
         self._shown = {key: value for key, value in self._shown.items() if key in known}
         self._images.keep(container["ImageID"] for container in found.values())
