@@ -108,7 +108,8 @@ def _has_tried_enough(survey: Survey, release: Release, place: Place) -> bool:
         return False
     if not has_failed(place, last):
         return False
-    tries = sum(at >= release.at for at in place.replica.failures)
+    made_at = min(release.at, last.created_at) if last.revision == release.number else release.at
+    tries = sum(at >= made_at for at in place.replica.failures)  # a new leader may be behind
     is_tried = release.status is ReleaseStatus.ROLLING  # it may be a retry, long after it was made
     began_at = release.status_since if is_tried else release.at
     is_old_enough = survey.now - began_at >= FAILED_AFTER_MS
@@ -154,7 +155,10 @@ def gets_another_try(survey: Survey, place: Place) -> bool:
         return False
     good = last_done(survey.state, release.app, release.number)
     is_left = service.release > (0 if good is None else good.number)
-    is_from_before = last.revision == service.revision and last.created_at < release.status_since
+    # The clock of a new leader may be behind the time of the release.
+    is_first_try = last.revision == release.number and release.status_since == release.at
+    is_older = last.created_at < release.status_since and not is_first_try
+    is_from_before = last.revision == service.revision and is_older
     return is_left and is_from_before and (has_failed(place, last) or has_quit(survey, place))
 
 

@@ -14,6 +14,7 @@ from controlplane.state.tables import State, Task
 from controlplane.state.view import View
 from orb.ids import AppKey, Millis, NodeName, ServiceKey
 from orb.lifecycle import ReleaseStatus
+from orb.spec import Mode, RestartCondition
 from orb.work import Report
 from tests.factories import NOW, a_service_spec
 from tests.reconcilers.settling import Toy, failed
@@ -157,3 +158,21 @@ def test_a_service_that_returns_before_it_was_stopped_keeps_its_version_that_was
     toy.apply_app(web, a_service_spec("db", replicas=1, image="v2"))
     database = toy.state.services[ServiceKey("default", "shop", "db")]
     assert retained_revision(toy.state, database) == 1
+
+
+@pytest.mark.parametrize("behind_s", [8, 20, 3_600])
+def test_a_failed_job_runs_once_although_a_new_leader_is_behind_its_release(behind_s) -> None:
+    def behaviour(task: Task) -> Report | None:
+        return failed(task) if toy.now - task.created_at >= 2_000 else None
+
+    toy, web = Toy(), a_service_spec("web", replicas=1)
+    toy.apply_app(web)
+    toy.run(20)
+    job = a_service_spec("migrate", replicas=1, mode=Mode.REPLICATED_JOB)
+    toy.apply_app(web, replace(job, restart=replace(job.restart, condition=RestartCondition.NONE)))
+    toy.now = toy.leading_since = Millis(toy.now - behind_s * 1000)
+    toy.behaviour = lambda task: behaviour(task) if task.revision == 2 else None
+    toy.log.clear()
+    toy.run(60)
+    assert toy.log.count("CreateTasks") == 1
+    assert toy.state.releases[AppKey("default", "shop")][2].status is ReleaseStatus.FAILED
