@@ -17,6 +17,7 @@ from orb.contents import digest_of
 from orb.ids import Millis, NodeName, TaskId
 from orb.lifecycle import Desired, NodeStatus, TaskState
 from orb.metrics import MetricsReport, NodeMetrics, TaskMetrics
+from orb.spec import VolumeSpec
 from orb.tls import Authority
 from orb.v1 import agent_pb2, control_pb2, types_pb2
 from orb.wire import to_message
@@ -25,6 +26,7 @@ from tests.factories import (
     a_grant,
     a_report,
     a_service_spec,
+    a_volume,
     an_app_spec,
     an_app_with_files,
     some_facts,
@@ -490,6 +492,41 @@ def test_a_command_runs_in_a_task(tmp_path: Path) -> None:
         control_pb2.ExecOutput(stdout=b"hello"),
         control_pb2.ExecOutput(exit_code=3),
     ]
+
+
+def test_a_command_warns_that_it_runs_on_the_data_of_another_replica(tmp_path: Path) -> None:
+    async def story(served: Serving) -> str:
+        agents = {name: Agent(served, name) for name in ("n1", "n2")}
+        for one in agents.values():
+            await one.connect()
+        await until(lambda: len(served.state.nodes) == 2)
+        spec = an_app_spec(a_service_spec(replicas=2, mounts=(a_volume(),)))
+        spec = replace(spec, volumes=(VolumeSpec(name="data"),))
+        request = control_pb2.ApplyRequest(spec=to_message(spec, types_pb2.AppSpec))
+        await served.control().Apply(request, timeout=10)
+        tasks = served.state.tasks
+        await until(lambda: len({task.node for task in tasks.values() if task.node}) == 2)
+        for one in agents.values():
+            while not one.desired:
+                await one.assignments()
+            await one.run_all()
+        await until(lambda: all(task.ready for task in tasks.values()))
+        first, second = sorted(tasks.values(), key=lambda task: task.replica)
+        await agents[first.node].report(Report(task=first.id, state=TaskState.RUNNING))
+        await until(lambda: not tasks[first.id].ready)
+        agent = agents[second.node]
+        call = served.control().Exec()
+        start = control_pb2.ExecStart(name="web", command=["true"])
+        await call.write(control_pb2.ExecInput(start=start))
+        wish = (await agent.hear("start_exec")).start_exec
+        far = agent.stub.ServeExec(metadata=(("orb-stream", str(wish.stream)),))
+        await far.write(agent_pb2.ExecFromTask(started=True))
+        return (await call.read()).started.warning
+
+    assert serve(tmp_path, story) == (
+        "the command runs in web/2, which has other data than web/1, because that one is not "
+        "ready: for a dump or a restore, name the replica, such as `web/1`"
+    )
 
 
 @pytest.mark.parametrize("ending", ["error", "engine", "lost"])
