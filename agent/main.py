@@ -127,6 +127,7 @@ def _leave(config: AgentConfig) -> int:
 def _change_cluster(config: AgentConfig) -> int:
     """Let this machine join another cluster, also while its agent runs."""
     try:
+        config.data.stat()  # with a mistyped path, it would seem to belong to none
         was = forget(config.data)
     except OSError as error:
         raise NotFound(f"the folder {config.data} cannot be used: {error}") from error

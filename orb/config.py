@@ -116,7 +116,10 @@ def load(
         elif row.required:
             problems.append(f"`{row.name}` is required: {row.help}")
     if problems:
-        raise InvalidInput("\n".join(problems), remedy=f"`orb-{program} --help` lists the options")
+        remedy = f"`orb-{program} --help` lists the options"
+        if not file and any(row.required and one not in given for one, row in rows.items()):
+            remedy = f"add `--config /etc/orb/{program}.toml` if you have that file; {remedy}"
+        raise InvalidInput("\n".join(problems), remedy=remedy)
     return config(**values)
 
 

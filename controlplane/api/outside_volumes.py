@@ -1,4 +1,4 @@
-"""Tells a new user of a volume about data that Compose or Swarm has left on nodes.
+"""Tells a new user of a volume about data that Compose, Swarm or a lost cluster has left on nodes.
 
 Other volumes, sharers and sidecars also decide where a replica starts, so a rehearsal shows whether
 it gets that data.
@@ -18,6 +18,7 @@ from controlplane.state.other_apps import nodes_by_outside_volume
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import State
 from orb.ids import AppKey, Millis, NodeName, ReplicaKey
+from orb.lifecycle import Availability
 from orb.spec import AppSpec, Mount, MountKind, ServiceSpec
 
 REHEARSAL_S: Final = 1.5
@@ -27,7 +28,7 @@ _Use = tuple[ServiceSpec, Mount]
 
 def meets_outside_data(state: State, app: AppKey, spec: AppSpec) -> bool:
     """Whether there may be a warning, for which the change must be rehearsed."""
-    return any(_with_data(state, app, spec))
+    return any(_with_data(state, app, spec)) or any(_of_several_copies(state, app, spec))
 
 
 async def rehearsed_in_time(before: State, command: ApplyApp, app: AppKey, now: Millis) -> Course:
@@ -53,7 +54,33 @@ def notes_on_outside_volumes(course: Course, spec: AppSpec) -> tuple[str, ...]:
         if name not in found and (why := _warning(course, use, name, nodes)):
             there = listed(sorted(nodes, key=natural))
             found[name] = f"warning: the volume {name} has data on {there}, {why}"
-    return tuple(found.values())
+    return (*found.values(), *_of_several_copies(course.before, course.app, spec))
+
+
+def _of_several_copies(state: State, app: AppKey, spec: AppSpec) -> Iterator[str]:
+    """A warning for each new volume that Orb has made on more nodes than it has replicas, as before
+    the loss of all servers. Nothing tells which copy is the newest."""
+    uses: dict[str, list[_Use]] = {}
+    for use, _ in _new(state, app, spec):
+        if use[1].is_local and not use[1].own_name:
+            uses.setdefault(use[1].source, []).append(use)
+    for name, its in uses.items():
+        full, users = f"{app.environment}.{app.app}.{name}", [service for service, _ in its]
+        if state.nodes_with_volume.get(full, 0) <= 1 or any(one.is_global for one in users):
+            continue
+        suitability = Suitability(state.nodes)
+        nodes = [
+            node.name
+            for node in state.nodes.values()
+            if full in node.facts.volumes and node.availability is Availability.ACTIVE
+            if all(suitability.suits(one.task.placement, node.name) for one in users)
+        ]
+        if len(nodes) > max(one.replicas for one in users) > 0:
+            yield (
+                f"warning: the volume {name} is on {listed(sorted(nodes, key=natural))}, and Orb "
+                f"cannot tell which copy is the newest: {users[0].name} may start on an outdated "
+                "one. Cordon the wrong nodes before you apply, until it runs"
+            )
 
 
 def _with_data(
@@ -99,8 +126,8 @@ def _warning(course: Course, use: _Use, name: str, nodes: Sequence[NodeName]) ->
     service, mount = use
     if not mount.own_name:
         return (
-            f"as from Compose, but {service.name} gets a volume of its own. To use that data, stop "
-            f"its containers and give the volume {mount.source} `name: {name}`"
+            f"as from Compose, but {service.name} gets a volume of its own. To use that data, "
+            f"remove its containers and give the volume {mount.source} `name: {name}`"
         )
     suitability = Suitability(course.before.nodes)
     suitable = [one for one in nodes if suitability.suits(service.task.placement, one)]

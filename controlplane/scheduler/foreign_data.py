@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
 
 from controlplane.scheduler.placement_request import PlacementRequest
+from controlplane.state.found_volumes import replica_of
 from controlplane.state.tables import State
 from orb.ids import Millis, NodeName, TaskId
 
@@ -33,9 +34,12 @@ class ForeignData:
         """Let replicas without a home wait for nodes of a lost cluster that have their volumes."""
         self._begin_pass(state, now)
         foreign = self._volumes()
+        anonymous = {key: name for name in foreign if (key := replica_of(name))}
         for request in waiting if foreign or self._waits else ():
-            names = list(_on_nodes(state, request))
-            if names and request.home is None and not request.blocked:
+            keys = (state.tasks[one].replica for one in (*request.tasks, *request.companion_tasks))
+            names = [*_on_nodes(state, request), *filter(None, map(anonymous.get, keys))]
+            was_told = self._waits.get(request.tasks[0], _Wait(now)).node is not None
+            if (names or was_told) and request.home is None and not request.blocked:
                 node = next((foreign[one] for one in names if one in foreign), None)
                 if node is None:
                     self._without_news(state, request, now)

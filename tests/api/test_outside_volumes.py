@@ -27,7 +27,7 @@ NAMED = replace(OWN, outside_name="shop_data")
 EXTERNAL = replace(NAMED, external=True)
 SUGGESTION = (
     "warning: the volume shop_data has data on n3, as from Compose, but db gets a volume of its "
-    "own. To use that data, stop its containers and give the volume data `name: shop_data`"
+    "own. To use that data, remove its containers and give the volume data `name: shop_data`"
 )
 ELSEWHERE = (
     "warning: the volume shop_data has data on n3, but db starts without it on n1, because of "
@@ -207,3 +207,27 @@ def test_orb_does_not_choose_between_several_copies() -> None:
     """One may be outdated. `apply` warns instead."""
     toy = left_on(Real(), "n2", "n3")
     assert (len(apply(toy, NAMED)), toy.living()) == (1, ["db/1@n1 r1 RUNNING"])
+
+
+@pytest.mark.parametrize(
+    ("replicas", "constraints", "cordoned", "warns"),
+    [
+        (1, (), (), True),
+        (2, (), (), False),
+        (1, ("node.hostname == n3",), (), False),
+        (1, (), ("n1",), False),
+    ],
+)
+def test_it_warns_of_more_copies_of_a_volume_than_replicas(replicas, constraints, cordoned, warns):
+    toy = Real(nodes=3)
+    for node in ("n1", "n3"):
+        facts = toy.state.nodes[NodeName(node)].facts
+        toy.do(RegisterNode(facts=replace(facts, volumes=("default.shop.data",))))
+    for node in cordoned:
+        toy.set_availability(node, Availability.CORDONED)
+    warning = (
+        "warning: the volume data is on n1, n3, and Orb cannot tell which copy is the newest: db "
+        "may start on an outdated one. Cordon the wrong nodes before you apply, until it runs"
+    )
+    assert apply(toy, OWN, *constraints, replicas=replicas) == ((warning,) if warns else ())
+    assert apply(toy, OWN, *constraints, replicas=replicas) == ()

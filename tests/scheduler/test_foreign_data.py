@@ -8,7 +8,17 @@ from controlplane.state.commands import AssignTasks
 from controlplane.state.tables import Node, State
 from orb.ids import Millis, NodeName, TaskId
 from orb.spec import Mount, VolumeSpec
-from tests.factories import NOW, a_node, a_service, a_service_spec, a_state_with, a_task, a_volume
+from orb.volumes import nameless
+from tests.factories import (
+    NOW,
+    a_node,
+    a_replica_key,
+    a_service,
+    a_service_spec,
+    a_state_with,
+    a_task,
+    a_volume,
+)
 
 DATA = a_volume("data")
 FULL_NAME = "default.shop.data"
@@ -78,3 +88,23 @@ def test_a_new_replica_waits_for_no_node_if_its_data_is_on_a_file_server() -> No
     media = VolumeSpec(name="data", driver_opts={"type": "nfs", "device": ":/media"})
     scheduler = Scheduler(lambda: {FULL_NAME: NodeName("n1")})
     assert chosen(scheduler, waiting(mount=replace(DATA, volume=media))) == ["n2"]
+
+
+def without_mounts(*nodes: Node) -> State:
+    service = a_service(spec=a_service_spec(replicas=1))
+    return a_state_with(a_node("n2"), *nodes, service, a_task(1, "web/1"))
+
+
+def test_a_replica_also_waits_for_a_volume_that_only_its_image_declares() -> None:
+    key = a_replica_key("web/1")
+    foreign = {f"default.shop.{nameless(key, '/db')}": NodeName("n1")}
+    scheduler = Scheduler(lambda: foreign)
+    assert chosen(scheduler, without_mounts()) == []
+    foreign.clear()
+    assert chosen(scheduler, without_mounts(), 250) == []
+    assert chosen(scheduler, without_mounts(a_node("n1", cpus=64)), 500) == ["n1"]
+
+
+def test_a_new_leader_places_a_replica_without_known_data_at_once() -> None:
+    other = f"default.shop.{nameless(a_replica_key('db/1'), '/db')}"
+    assert chosen(Scheduler(lambda: {other: NodeName("n1")}), without_mounts()) == ["n2"]
