@@ -21,7 +21,7 @@ from orb.spec import VolumeSpec
 from orb.tls import Authority
 from orb.v1 import agent_pb2, control_pb2, types_pb2
 from orb.wire import to_message
-from orb.work import BoundPort
+from orb.work import BoundPort, Report
 from tests.factories import (
     a_grant,
     a_report,

@@ -167,6 +167,12 @@ class World:
             self.toy.has_requests = "requests failed" not in self.toy.release()[2]
         return "requests go on" if self.toy.has_requests else "requests stop"
 
+    def scale_without_requests(self) -> str:
+        self._run(30)
+        self.story.append(self.stop_requests())
+        self._run(2 * BAKE_MS // 1000)
+        return self.scale()
+
     def resume(self) -> str:
         self.toy.has_requests = True
         self._try(SteerRollout(app=SHOP, wish=Steering.RESUME))
@@ -273,8 +279,8 @@ class World:
 
 EVENTS = (
     *(World.crash, World.crash, World.break_start, World.drain, World.lose_node, World.repair),
-    *(World.elect, World.scale, World.scale, World.stop_requests, World.stop_requests),
-    *(World.resume, World.resume_later, World.restart, World.update_api),
+    *(World.elect, World.scale, World.scale_without_requests, World.stop_requests),
+    *(World.resume, World.resume_later, World.resume_later, World.restart, World.update_api),
 )
 
 
