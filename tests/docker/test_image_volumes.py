@@ -247,41 +247,58 @@ def test_a_second_writer_is_refused_however_the_image_writes_its_folder(
         other.remove(force=True)
 
 
-@pytest.mark.parametrize("remedy", ["update", "remove"])
+@pytest.mark.parametrize(
+    ("policy", "then"),
+    [("always", "update"), ("always", "remove"), ("always", "move"), ("on-failure", "start")],
+)
 def test_a_stopped_container_is_named_while_the_engine_would_start_it_on_the_data(
-    engine: docker.DockerClient, cluster: str, image: str, remedy: str
+    engine: docker.DockerClient, cluster: str, image: str, policy: str, then: str
 ) -> None:
     name = engine.volumes.create(f"orb-test-{cluster}", labels={"orb.cluster": cluster}).name
     volume = VolumeSpec(name=name, external=True)
     mounts = (Mount(kind=MountKind.VOLUME, source=name, target="/db", volume=volume),)
-    always, harmless = (
+    other, harmless = (
         engine.containers.run(
-            image, detach=True, volumes=[f"{name}:/db"], restart_policy={"Name": policy}
+            image, detach=True, volumes=[f"{name}:/db"], restart_policy={"Name": one}
         )
-        for policy in ("always", "unless-stopped")
+        for one in (policy, "unless-stopped")
+    )
+    stopped = (
+        f"the stopped container {other.name} has `restart: {policy}` and the data of "
+        f"default/shop/web/1 in {name}: at the engine's next start both write there, which "
+        f"damages the data; `docker update --restart=no {other.name}` on this node prevents that"
+    )
+    runs = (
+        f"the container {other.name} runs again on the data of default/shop/web/1 in {name}, "
+        "which damages it: stop their clients, make a dump in each before you stop any of them, "
+        "then restore into an empty folder"
     )
 
     async def steps(runtime: DockerRuntime) -> None:
-        for one in (always, harmless):
-            one.stop(timeout=0)
+        for one in (other, harmless):
+            one.kill()
+            one.wait()
         assert (await runtime.start(assignment(1, image=image, mounts=mounts))).running
         await runtime.list()
-        assert runtime.trouble == (
-            f"the stopped container {always.name} has `restart: always` and the data of "
-            f"default/shop/web/1 in {name}: at the engine's next start both write there, which "
-            f"damages the data; `docker update --restart=no {always.name}` on this node prevents "
-            "that"
-        )
-        always.remove() if remedy == "remove" else always.update(restart_policy={"Name": "no"})
+        assert runtime.trouble == stopped
+        if then == "move":
+            await runtime.remove(TaskId(1))
+            await runtime.start(assignment(2, image=image))
+        elif then == "remove":
+            other.remove()
+        else:
+            if then == "start":
+                other.start()
+            other.update(restart_policy={"Name": "no"})
         async with asyncio.timeout(LONG):
-            while await runtime.list() and runtime.trouble:
+            while await runtime.list() and runtime.trouble == stopped:
                 pass
-        assert runtime.trouble == ""
+        assert runtime.trouble == (runs if then == "start" else "")
 
     try:
         on(cluster, steps)
     finally:
-        for one in (always, harmless):
+        for one in (other, harmless):
             with contextlib.suppress(docker.errors.NotFound):
                 one.remove(force=True)
 

@@ -53,6 +53,7 @@ class OtherWriters:
     async def refuse(self, assignment: Assignment, declared: Collection[str]) -> None:
         """Raise RuntimeFailure if one runs the task's program on its data. *declared* are the
         volumes of its image. If one stays anonymous, the data may be in a folder below it."""
+        self.stopped.forget(assignment.replica)
         mounts = assignment.spec.container.mounts
         chosen = {one.target for one in mounts if one.source and not is_nameless(one.source)}
         unnamed = tuple(f"{each}/" for each in declared if each not in chosen)

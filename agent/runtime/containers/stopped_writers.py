@@ -1,13 +1,13 @@
 """Tells operators of stopped containers that the engine will start again on the data of a task.
 
-`docker compose stop` leaves them. With `restart: always`, the next start of the engine runs a
+`docker compose stop` leaves them. With a restart policy, the next start of the engine can run a
 second database on the same files. The task is not held back: it may have served for long.
 """
 
 import asyncio
 import contextlib
 from collections.abc import Iterable, Mapping
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import docker.errors
 
@@ -26,9 +26,17 @@ WAIT_SECONDS_MAX: Final = 1.0
 log = Logger("docker")
 
 
+class _Writer(NamedTuple):
+    replica: str
+    """As in the label of its containers."""
+    place: str
+    why: str
+
+
 def will_start_again(other: Container) -> bool:
     """Whether the engine's next start runs an inspected container that was stopped."""
-    return (other["HostConfig"].get("RestartPolicy") or {}).get("Name") == "always"
+    policy = _policy(other)
+    return policy == "always" or (policy == "on-failure" and bool(other["State"]["ExitCode"]))
 
 
 class StoppedWriters:
@@ -36,23 +44,19 @@ class StoppedWriters:
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
-        self._found: dict[str, tuple[str, str]] = {}
-        """The replica and the message for each container's ID."""
+        self._found: dict[str, _Writer] = {}
         self._next_look = 0.0
         self.trouble = ""
 
+    def forget(self, replica: ReplicaKey) -> None:
+        """Forget those with the data of a replica: its next task may have other mounts."""
+        label = _label(replica)
+        self._found = {key: one for key, one in self._found.items() if one.replica != label}
+
     def note(self, other: Container, replica: ReplicaKey, place: str) -> None:
         """Remember an inspected container that has the data of a *replica* at this *place*."""
-        name = other["Name"].removeprefix("/")
-        label = f"{replica.environment}/{replica.app}/{replica.name}"
-        why = (
-            f"the stopped container {name} has `restart: always` and the data of {label} in "
-            f"{place}: at the engine's next start both write there, which damages the data; "
-            f"`docker update --restart=no {name}` on this node prevents that"
-        )
-        if other["Id"] not in self._found:
-            log.error("the data of a database is in danger", why=why)
-        self._found[other["Id"]] = (label, why)
+        found = self._found[other["Id"]] = _writer(other, _label(replica), place)
+        log.error("the data of a database is in danger", why=found.why)
 
     async def check(self, containers: Iterable[Mapping[str, Any]]) -> None:
         """Update `trouble` for the listed containers of the tasks."""
@@ -61,14 +65,41 @@ class StoppedWriters:
             self._next_look = now + LOOK_SECONDS_MIN
             with contextlib.suppress(RuntimeFailure, TimeoutError):
                 async with asyncio.timeout(WAIT_SECONDS_MAX):
-                    await self._forget_harmless()
+                    for identity in list(self._found):
+                        await self._look_at(identity)
         here = {one["Labels"].get(LABEL_REPLICA) for one in containers} if self._found else ()
-        self.trouble = "; also, ".join(why for one, why in self._found.values() if one in here)
+        ours = (one.why for one in self._found.values() if one.replica in here)
+        self.trouble = "; also, ".join(ours)
 
-    async def _forget_harmless(self) -> None:
-        api = await self._engine.connect()
-        for identity in list(self._found):
-            with contextlib.suppress(docker.errors.NotFound):
-                if will_start_again(await self._engine.read(api.inspect_container, identity)):
-                    continue
-            self._found.pop(identity, None)
+    async def _look_at(self, identity: str) -> None:
+        api, other = await self._engine.connect(), None
+        with contextlib.suppress(docker.errors.NotFound):
+            other = await self._engine.read(api.inspect_container, identity)
+        known = self._found.pop(identity, None)
+        if known and other and (other["State"]["Running"] or will_start_again(other)):
+            self._found[identity] = _writer(other, known.replica, known.place)
+
+
+def _policy(other: Container) -> str:
+    return str((other["HostConfig"].get("RestartPolicy") or {}).get("Name"))
+
+
+def _label(replica: ReplicaKey) -> str:
+    return f"{replica.environment}/{replica.app}/{replica.name}"
+
+
+def _writer(other: Container, replica: str, place: str) -> _Writer:
+    name = other["Name"].removeprefix("/")
+    if other["State"]["Running"]:
+        why = (
+            f"the container {name} runs again on the data of {replica} in {place}, which damages "
+            "it: stop their clients, make a dump in each before you stop any of them, then "
+            "restore into an empty folder"
+        )
+    else:
+        why = (
+            f"the stopped container {name} has `restart: {_policy(other)}` and the data of "
+            f"{replica} in {place}: at the engine's next start both write there, which damages "
+            f"the data; `docker update --restart=no {name}` on this node prevents that"
+        )
+    return _Writer(replica, place, why)
