@@ -75,7 +75,7 @@ def _of_several_copies(state: State, app: AppKey, spec: AppSpec) -> Iterator[str
             if full in node.facts.volumes and node.availability is Availability.ACTIVE
             if all(suitability.suits(one.task.placement, node.name) for one in users)
         ]
-        if len(nodes) > max(one.replicas for one in users) > 0:
+        if len(nodes) > max(1, *(one.replicas for one in users)):
             yield (
                 f"warning: the volume {name} is on {listed(sorted(nodes, key=natural))}, and Orb "
                 f"cannot tell which copy is the newest: {users[0].name} may start on an outdated "

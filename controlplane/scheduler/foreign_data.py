@@ -3,10 +3,11 @@
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
 
+from controlplane.scheduler.affinity import has_served
 from controlplane.scheduler.placement_request import PlacementRequest
 from controlplane.state.found_volumes import replica_of
 from controlplane.state.tables import State
-from orb.ids import Millis, NodeName, TaskId
+from orb.ids import Millis, NodeName, ReplicaKey, TaskId
 
 UNSURE_MS: Final = Millis(30_000)
 """How long a task waits for a node that is neither refused nor registered. An agent needs some
@@ -36,13 +37,14 @@ class ForeignData:
         foreign = self._volumes()
         anonymous = {key: name for name in foreign if (key := replica_of(name))}
         for request in waiting if foreign or self._waits else ():
-            keys = (state.tasks[one].replica for one in (*request.tasks, *request.companion_tasks))
-            names = [*_on_nodes(state, request), *filter(None, map(anonymous.get, keys))]
+            # Named volumes decide: anonymous ones may be much older.
+            named = list(_on_nodes(state, request))
+            names = named or [anonymous[one] for one in _new(state, request) if one in anonymous]
             was_told = self._waits.get(request.tasks[0], _Wait(now)).node is not None
             if (names or was_told) and request.home is None and not request.blocked:
                 node = next((foreign[one] for one in names if one in foreign), None)
                 if node is None:
-                    self._without_news(state, request, now)
+                    self._without_news(state, request, now, is_named=bool(named))
                     continue
                 self._waits[request.tasks[0]] = _Wait(now, node)
                 request.blocked = (
@@ -59,17 +61,25 @@ class ForeignData:
             known = {task: _Wait(now, known.get(task, _Wait(now)).node) for task in state.unplaced}
         self._waits, self._passed_at = known, now
 
-    def _without_news(self, state: State, request: PlacementRequest, now: Millis) -> None:
+    def _without_news(
+        self, state: State, request: PlacementRequest, now: Millis, *, is_named: bool
+    ) -> None:
         """Let the tasks wait a little longer. If the node has joined, a single replica goes there;
-        several only prefer the nodes with their volumes."""
+        several only prefer the nodes with their volumes. `FoundData` leads to anonymous ones."""
         wait = self._waits.get(request.tasks[0])
         if wait is None:
             return
         if wait.node in state.nodes:
             spec = state.services[request.service].spec
-            request.home = wait.node if spec.replicas == 1 else None
+            request.home = wait.node if is_named and spec.replicas == 1 else None
         elif now - wait.since < UNSURE_MS:
             request.blocked = "waits some seconds for nodes that may have its data"
+
+
+def _new(state: State, request: PlacementRequest) -> Iterator[ReplicaKey]:
+    """The replicas that have not served in this cluster."""
+    keys = (state.tasks[one].replica for one in (*request.tasks, *request.companion_tasks))
+    return (key for key in keys if not has_served(state, key))
 
 
 def _on_nodes(state: State, request: PlacementRequest) -> Iterator[str]:

@@ -213,6 +213,7 @@ def test_orb_does_not_choose_between_several_copies() -> None:
     ("replicas", "constraints", "cordoned", "warns"),
     [
         (1, (), (), True),
+        (0, (), (), True),
         (2, (), (), False),
         (1, ("node.hostname == n3",), (), False),
         (1, (), ("n1",), False),

@@ -102,7 +102,16 @@ def test_a_replica_also_waits_for_a_volume_that_only_its_image_declares() -> Non
     assert chosen(scheduler, without_mounts()) == []
     foreign.clear()
     assert chosen(scheduler, without_mounts(), 250) == []
-    assert chosen(scheduler, without_mounts(a_node("n1", cpus=64)), 500) == ["n1"]
+    assert len(chosen(scheduler, without_mounts(a_node("n1")), 500)) == 1  # `FoundData` chooses
+
+
+def test_an_old_anonymous_volume_does_not_lead_away_from_a_named_one() -> None:
+    foreign = {f"default.shop.{nameless(a_replica_key('web/1'), '/db')}": NodeName("n3")}
+    foreign[FULL_NAME] = NodeName("n1")
+    scheduler = Scheduler(lambda: foreign)
+    assert chosen(scheduler, waiting()) == []
+    del foreign[FULL_NAME]
+    assert chosen(scheduler, waiting(a_node("n1", volumes=(FULL_NAME,))), 250) == ["n1"]
 
 
 def test_a_new_leader_places_a_replica_without_known_data_at_once() -> None:
