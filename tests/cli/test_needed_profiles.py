@@ -11,6 +11,10 @@ services:
   shop:
     image: "shop:1"
     depends_on: {other: {condition: service_started, required: false}}
+  late:
+    image: "late:1"
+    depends_on: {tool: {condition: service_started, required: false}}
+  tool: {build: {context: ., additional_contexts: {base: "service:base"}}, profiles: [store]}
   db: {image: "db:1", profiles: [store]}
   other: {build: {context: ., additional_contexts: {base: "service:base"}}}
   base: {build: ., profiles: [dev]}
@@ -19,7 +23,12 @@ services:
 
 @pytest.mark.parametrize(
     ("name", "profiles"),
-    [("web", {"store"}), ("other", {"store", "dev"}), ("shop", {"store", "dev"})],
+    [
+        ("web", {"store"}),
+        ("other", {"store", "dev"}),
+        ("shop", {"store", "dev"}),
+        ("late", {"store", "dev"}),
+    ],
 )
 def test_only_the_base_of_a_service_that_is_applied_counts(tmp_path, name, profiles):
     (tmp_path / "Dockerfile").write_text("FROM scratch\n")
