@@ -1,0 +1,52 @@
+"""People hear before a release stops a Redis that may not have saved its changes."""
+
+import pytest
+
+from controlplane.api.changes import Changes
+from controlplane.api.plan import Plans
+from orb.clock import SystemClock
+from orb.lifecycle import TaskState
+from orb.v1 import control_pb2 as pb
+from orb.work import Report
+from tests.api.test_majorities import Server, warnings
+from tests.factories import a_service_spec, a_volume
+from tests.reconcilers.test_joiners import Real
+
+WARNING = (
+    "warning: cache/1 is not ready and may have unsaved changes, which this release loses when it "
+    "stops it: if the disk of its data is full, first make room and wait until it is ready"
+)
+
+
+@pytest.mark.parametrize(
+    ("image", "is_ready", "changed", "expected"),
+    [
+        ("redis", False, "cache", [WARNING]),
+        ("redis", True, "cache", []),
+        ("redis", False, "web", []),
+        ("postgres", False, "cache", []),
+    ],
+)
+async def test_only_a_release_that_stops_such_a_task_warns(image, is_ready, changed, expected):
+    toy = Real()
+    for step in (0, 1):
+        tags = {"cache": 7, "web": 7, changed: 7 + step}
+        cache = a_service_spec(
+            "cache", replicas=1, image=f"{image}:{tags['cache']}", mounts=(a_volume(),)
+        )
+        toy.apply_app(cache, a_service_spec("web", replicas=1, image=f"web:{tags['web']}"))
+        toy.run(30, 2_000)
+    toy.behaviour = lambda task: (
+        Report(task=task.id, state=TaskState.RUNNING, ready=is_ready)
+        if task.replica.service == "cache" and task.ready != is_ready
+        else None
+    )
+    toy.run(2)
+    server, request = Server(toy), pb.UndoRequest(app={"environment": "default", "app": "shop"})
+    planned = await Plans(server).plan(pb.PlanRequest(undo=request))
+    undone = await Changes(server, server, SystemClock()).undo(request, "ann", "")
+    told = (
+        [one for one in warnings(c) if "unsaved" in one]
+        for c in (planned.plan.changes, undone.changes)
+    )
+    assert tuple(told) == (expected, expected)
