@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from controlplane.reconcilers.failing import Failure
+from controlplane.reconcilers.replica_tasks import Place
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.sweep import PROVE_MS
 from controlplane.reconcilers.updated import watch_ms
@@ -69,7 +70,20 @@ def _stays(survey: Survey, release: Release, old: ServiceSpec, failed: str) -> b
     has_worked = any(_has_worked(survey, task) for task in tasks)
     if old.name == failed:
         return has_worked and release.automatic
-    return has_worked or any(_may_be_converting(survey.state, task) for task in tasks)
+    if has_worked or any(_may_be_converting(survey.state, task) for task in tasks):
+        return True
+    return any(map(_is_about_to_start, survey.kept.get(ServiceKey(*release.app, old.name), ())))
+
+
+def _is_about_to_start(place: Place) -> bool:
+    """Whether the old task was stopped for a first attempt. That one can start in this very pass,
+    or while the rollback waits for a dependency."""
+    service = place.service
+    if service.spec.update.failure_action is FailureAction.CONTINUE or place.replica.failures:
+        return False
+    if any(task.revision == service.revision for task in place.ended):
+        return False
+    return any(task.successor == service.revision for task in (*place.stopping, *place.ended))
 
 
 def _since(state: State, release: Release, old: ServiceSpec) -> Iterator[Task]:

@@ -249,3 +249,18 @@ def test_it_returns_if_it_has_taken_the_port_of_a_service_that_returns():
     back = Shop().apply(api, OLD[1]).apply(BAD, db).toy.state.releases[SHOP][3]
     assert back.spec.services == (api, OLD[1])
     assert "the new version of db cannot stay: " in back.reason
+
+
+def test_it_stays_if_its_old_task_has_stopped_in_the_pass_of_the_failure():
+    shop = Shop().apply(server("api::1", "1"), OLD[1])
+    toy = shop.toy
+    (old,) = (task for task in toy.state.tasks.values() if task.replica.service == "db")
+    toy.stops_slowly, toy.told_at[old.id] = True, toy.now + 3_600_000
+    toy.apply_app(server("api::1", "2"), NEW)
+    toy.run(6)
+    api = max(toy.state.tasks.values(), key=lambda task: (task.replica.service == "api", task.id))
+    stopped = Report(task=old.id, state=TaskState.STOPPED, exit_code=0)
+    toy.do(ReportTasks(node=api.node, reports=(failed(api),)))
+    toy.do(ReportTasks(node=old.node, reports=(stopped,)))
+    assert (shop.play(["wait"]).serving(), tasks_of_db(shop)) == (KEPT, ["1", "2"])
+    assert toy.state.releases[SHOP][2].status is ReleaseStatus.FAILED
