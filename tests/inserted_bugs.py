@@ -313,8 +313,8 @@ BUGS = (
     Bug(
         "failing-step-passes",
         "controlplane/reconcilers/steps.py",
-        "if verdict.worse and (weights(survey.state, service) or _is_watched(survey, service)):",
-        "if False:",
+        "if not serves_worse(survey, release, service):",
+        "if True:",
         BAD_CANARIES,
     ),
     Bug(

@@ -2,6 +2,7 @@
 
 from controlplane.reconcilers.failing import has_failed_with_newest, was_added
 from controlplane.reconcilers.replica_tasks import Place
+from controlplane.reconcilers.requests_of_release import serves_worse
 from controlplane.reconcilers.steps import proven, size
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.former_revisions import last_done
@@ -32,10 +33,11 @@ def may_fail(survey: Survey, service: Service) -> float:
 
 
 def ends_release(survey: Survey, service: Service) -> bool:
-    """Whether so many replicas have failed that this pass pauses the release or lets it fail."""
+    """Whether this pass pauses the release or lets it fail, by failed replicas or requests."""
     release = survey.release_of(service)
     if release is None or release.status is not ReleaseStatus.ROLLING:
         return False
     if service.spec.update.failure_action is FailureAction.CONTINUE:
         return False
-    return len(failed_replicas(survey, release, service)) > may_fail(survey, service)
+    are_too_many = len(failed_replicas(survey, release, service)) > may_fail(survey, service)
+    return are_too_many or bool(serves_worse(survey, release, service))

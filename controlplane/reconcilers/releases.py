@@ -32,11 +32,12 @@ from controlplane.reconcilers.moving_sidecars import stays_behind
 from controlplane.reconcilers.other_nodes import with_other_nodes
 from controlplane.reconcilers.replica_tasks import Place, has_completed, is_between_runs, is_over
 from controlplane.reconcilers.replicas import serves_for_ended
-from controlplane.reconcilers.requests_of_release import leaves_a_doubt, serves_worse
+from controlplane.reconcilers.requests_of_release import serves_worse
 from controlplane.reconcilers.rollbacks import rollback_for
 from controlplane.reconcilers.silent_nodes import informed_at
 from controlplane.reconcilers.split_data import why_it_cannot_join
 from controlplane.reconcilers.steps import (
+    leaves_a_doubt,
     wanted_new,
     watched_since,
     watched_until,

@@ -2,7 +2,6 @@
 
 from controlplane.reconcilers.failing import is_watched
 from controlplane.reconcilers.gate import judge_view
-from controlplane.reconcilers.steps import BAKES_MAX, settling_ms, watched_since
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.unreachable import judge_reach
 from controlplane.state.shares import is_in_steps, steps_of, weight_of, weights
@@ -27,13 +26,3 @@ def _is_measured(survey: Survey, release: Release, service: Service) -> bool:
         return False
     has_failed = release.status is ReleaseStatus.FAILED  # it may serve alone before its first step
     return has_failed or not steps_of(service) or weight_of(service) > 0
-
-
-def leaves_a_doubt(survey: Survey, service: Service) -> bool:
-    """Whether its measurements seem worse, and a little more time will decide."""
-    if judge_reach(survey, service).is_doubtful:
-        return True
-    most = watched_since(survey, service) + BAKES_MAX * settling_ms(service)
-    if service.spec.rollout is None or survey.now >= most:
-        return False
-    return judge_view(survey.view, service).is_doubtful

@@ -6,13 +6,14 @@ from typing import Final
 from controlplane.reconcilers.failing import has_done_its_work, has_failed_with_newest, is_watched
 from controlplane.reconcilers.gate import judge_view
 from controlplane.reconcilers.replica_tasks import Place
+from controlplane.reconcilers.requests_of_release import serves_worse
 from controlplane.reconcilers.silent_nodes import informed_at
 from controlplane.reconcilers.single_sidecars import single_sidecar
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.unreachable import judge_reach
 from controlplane.routing.traffic import WINDOW_MS
 from controlplane.state.commands import AdvanceRollout
-from controlplane.state.shares import is_at_last_step, is_in_steps, steps_of, weights
+from controlplane.state.shares import is_at_last_step, is_in_steps, steps_of
 from controlplane.state.sidecars import missing_sidecar
 from controlplane.state.tables import Service, State
 from orb.ids import Millis
@@ -29,7 +30,9 @@ def steps(survey: Survey) -> Iterator[AdvanceRollout]:
     for service in survey.state.services.values():
         if is_in_steps(service) and service.opened == service.revision:
             release = survey.release_of(service)
-            if release is not None and release.status is ReleaseStatus.ROLLING:
+            if release is None or release.status is not ReleaseStatus.ROLLING:
+                continue
+            if not serves_worse(survey, release, service):  # else it fails or pauses in this pass
                 yield from _further(survey, service)
 
 
@@ -113,8 +116,6 @@ def _why_observed(survey: Survey, service: Service, spec: RolloutSpec, reached_a
     if (reach.is_doubtful or reach.worse) and _is_watched(survey, service):
         return ""
     verdict = judge_view(survey.view, service)
-    if verdict.worse and (weights(survey.state, service) or _is_watched(survey, service)):
-        return ""  # the release fails or is paused in this pass
     patience, shifted = BAKES_MAX * spec.bake_ms, survey.view.jumps.shifted
     if verdict.is_doubtful and survey.now < shifted(reached_at) + patience:
         return ""
@@ -123,6 +124,16 @@ def _why_observed(survey: Survey, service: Service, spec: RolloutSpec, reached_a
     if survey.now < shifted(began_at) + patience and not _has_been_seen(survey, service):
         return ""
     return verdict.basis
+
+
+def leaves_a_doubt(survey: Survey, service: Service) -> bool:
+    """Whether its measurements seem worse, and a little more time will decide."""
+    if judge_reach(survey, service).is_doubtful:
+        return True
+    most = watched_since(survey, service) + BAKES_MAX * settling_ms(service)
+    if service.spec.rollout is None or survey.now >= most:
+        return False
+    return judge_view(survey.view, service).is_doubtful
 
 
 def _is_watched(survey: Survey, service: Service) -> bool:

@@ -223,3 +223,37 @@ def test_a_version_that_crashed_before_its_first_step_does_not_recover_while_it_
     toy.traffic = {(WEB, 2): Measured(requests=1_000)}
     toy.run(10)
     assert toy.release()[:2] == (2, S.DONE)
+
+
+def test_a_resume_does_not_reach_the_next_step_while_the_gate_fails():
+    pauses = UpdateConfig(failure_action=FailureAction.PAUSE)
+    toy = a_toy(web(update=pauses))
+    toy.apply_app(web("app:v2", update=pauses))
+    toy.run(5)
+    toy.behaviour = lambda task: (
+        None if task.ready else Report(task=task.id, state=TaskState.STARTING)
+    )
+    toy.run(20)
+    toy.traffic = {(WEB, 2): Measured(requests=1_000, errors=1_000)}
+    toy.run(2)
+    toy.behaviour = lambda _: None
+    toy.run(10)
+    steer(toy, Steering.RESUME)
+    toy.run(10)
+    assert (toy.release()[1], revisions(toy).count(2)) == (S.PAUSED, 3)
+    assert shares(toy) == {1: 80, 2: 20}
+
+
+def test_a_resume_without_steps_replaces_no_replica_while_the_gate_fails():
+    update = UpdateConfig(
+        failure_action=FailureAction.PAUSE, order=UpdateOrder.STOP_FIRST, delay_ms=Millis(30_000)
+    )
+    rollout = replace(CANARY, steps=())
+    toy = a_toy(web(update=update, rollout=rollout))
+    toy.apply_app(web("app:v2", update=update, rollout=rollout))
+    toy.run(2)
+    toy.traffic = {(WEB, 2): Measured(requests=1_000, errors=1_000)}
+    toy.run(60, 2_000)
+    steer(toy, Steering.RESUME)
+    toy.run(60, 2_000)
+    assert (toy.release()[1], sorted(revisions(toy))) == (S.PAUSED, [1, 1, 1, 1, 2])
