@@ -263,6 +263,9 @@ def test_a_stopped_container_is_named_while_the_engine_would_start_it_on_the_dat
         )
         for one in (policy, "unless-stopped")
     )
+    for one in (other, harmless):
+        one.kill()
+        one.wait()
     stopped = (
         f"the stopped container {other.name} has `restart: {policy}` and the data of "
         f"default/shop/web/1 in {name}: at the engine's next start both write there, which "
@@ -275,9 +278,6 @@ def test_a_stopped_container_is_named_while_the_engine_would_start_it_on_the_dat
     )
 
     async def steps(runtime: DockerRuntime) -> None:
-        for one in (other, harmless):
-            one.kill()
-            one.wait()
         assert (await runtime.start(assignment(1, image=image, mounts=mounts))).running
         await runtime.list()
         assert runtime.trouble == stopped
@@ -294,6 +294,10 @@ def test_a_stopped_container_is_named_while_the_engine_would_start_it_on_the_dat
             while await runtime.list() and runtime.trouble == stopped:
                 pass
         assert runtime.trouble == (runs if then == "start" else "")
+        (task,) = await runtime.list()
+        engine.containers.get(task.container_id).stop(timeout=0)
+        await runtime.list()
+        assert runtime.trouble == ""  # one that runs alone does no harm
 
     try:
         on(cluster, steps)

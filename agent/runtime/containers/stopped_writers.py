@@ -31,6 +31,7 @@ class _Writer(NamedTuple):
     """As in the label of its containers."""
     place: str
     why: str
+    is_running: bool
 
 
 def will_start_again(other: Container) -> bool:
@@ -60,15 +61,22 @@ class StoppedWriters:
 
     async def check(self, containers: Iterable[Mapping[str, Any]]) -> None:
         """Update `trouble` for the listed containers of the tasks."""
+        if not self._found:
+            self.trouble = ""
+            return
         now = asyncio.get_running_loop().time()
-        if self._found and now >= self._next_look:
+        if now >= self._next_look:
             self._next_look = now + LOOK_SECONDS_MIN
             with contextlib.suppress(RuntimeFailure, TimeoutError):
                 async with asyncio.timeout(WAIT_SECONDS_MAX):
                     for identity in list(self._found):
                         await self._look_at(identity)
-        here = {one["Labels"].get(LABEL_REPLICA) for one in containers} if self._found else ()
-        ours = (one.why for one in self._found.values() if one.replica in here)
+        tasks = [(one["Labels"].get(LABEL_REPLICA), one["State"]) for one in containers]
+        here = {replica for replica, _ in tasks}
+        running = {replica for replica, state in tasks if state in {"running", "paused"}}
+        # One that runs alone does no harm, and the next task is refused.
+        found = self._found.values()
+        ours = (one.why for one in found if one.replica in (running if one.is_running else here))
         self.trouble = "; also, ".join(ours)
 
     async def _look_at(self, identity: str) -> None:
@@ -102,4 +110,4 @@ def _writer(other: Container, replica: str, place: str) -> _Writer:
             f"{replica} in {place}: at the engine's next start both write there, which damages "
             f"the data; `docker update --restart=no {name}` on this node prevents that"
         )
-    return _Writer(replica, place, why)
+    return _Writer(replica, place, why, other["State"]["Running"])
