@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+import pytest
+
 from controlplane.scheduler import Scheduler
 from controlplane.scheduler.foreign_data import UNSURE_MS
 from controlplane.state.commands import AssignTasks
@@ -117,3 +119,12 @@ def test_an_old_anonymous_volume_does_not_lead_away_from_a_named_one() -> None:
 def test_a_new_leader_places_a_replica_without_known_data_at_once() -> None:
     other = f"default.shop.{nameless(a_replica_key('db/1'), '/db')}"
     assert chosen(Scheduler(lambda: {other: NodeName("n1")}), without_mounts()) == ["n2"]
+
+
+@pytest.mark.parametrize(("volumes", "node"), [((), "n3"), ((FULL_NAME,), "n1")])
+def test_an_anonymous_volume_decides_only_while_no_node_has_the_named_one(volumes, node) -> None:
+    foreign = {f"default.shop.{nameless(a_replica_key('web/1'), '/db')}": NodeName("n3")}
+    scheduler = Scheduler(lambda: foreign)
+    assert chosen(scheduler, waiting()) == []
+    foreign.clear()
+    assert chosen(scheduler, waiting(a_node("n1", volumes=volumes), a_node("n3")), 250) == [node]
