@@ -49,7 +49,7 @@ from controlplane.api.setup_steps import warnings_of_early_steps
 from controlplane.api.sidecar_folders import may_leave_folders, notes_on_sidecar_folders
 from controlplane.api.spec_notes import notes_on_spec
 from controlplane.api.unchecked_ports import notes_on_unchecked_ports
-from controlplane.api.unsaved_data import risks_to_unsaved_data
+from controlplane.api.unsaved_data import warnings_of_unsaved, with_unsaved_data
 from controlplane.dispatcher.images import Images
 from controlplane.proposer import done
 from controlplane.raft.log import Log
@@ -353,13 +353,14 @@ class Changes:
         self, state: State, app: AppKey, command: Command, request: Numbered, *origin: str
     ) -> pb.ApplyReply:
         """Propose a release, and warn if it endangers data, a majority or a setup step."""
-        risks = {**risks_of_change(state, app), **risks_to_unsaved_data(state, app)}
-        data = given_up(state, app)
+        risks, data = risks_of_change(state, app), given_up(state, app)
+        unsaved = with_unsaved_data(state, app)
         reply = _reply(app.app, await self._measured(command, request, *origin))
         if risks or data.nodes or reply.changed:
             after = (await self._reading.look(stale=True)).state
             warnings = (*warnings_of(risks, after), *warnings_of_return(data, after))
             if reply.changed:
+                warnings += tuple(warnings_of_unsaved(unsaved, after))
                 warnings += tuple(warnings_of_early_steps(after, app, reply.release))
             self._warnings.add(request, warnings)
             reply.changes.extend(warnings)

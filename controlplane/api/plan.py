@@ -27,7 +27,7 @@ from controlplane.api.setup_steps import warnings_of_early_steps
 from controlplane.api.sidecar_folders import notes_on_sidecar_folders
 from controlplane.api.spec_notes import notes_on_spec
 from controlplane.api.unchecked_ports import notes_on_unchecked_ports
-from controlplane.api.unsaved_data import risks_to_unsaved_data
+from controlplane.api.unsaved_data import warnings_of_unsaved, with_unsaved_data
 from controlplane.dispatcher.images import Images
 from controlplane.proposer import refusal
 from controlplane.rehearse.outcome import plan_of
@@ -118,7 +118,7 @@ def _rehearse(
         raise refusal(course.answer)
     view = plan_of(course)
     warnings = warnings_of(risks_of_change(state, app), course.after)
-    warnings += warnings_of(risks_to_unsaved_data(state, app), course.after)
+    warnings += tuple(warnings_of_unsaved(with_unsaved_data(state, app), course.after))
     warnings += _warnings_at_start(state, command, app, now)
     warnings = (*warnings, *notes_on_sidecar_folders(course))
     if view.changed and (made := releases.current(course.after, app)) is not None:

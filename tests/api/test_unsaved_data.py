@@ -4,12 +4,13 @@ import pytest
 
 from controlplane.api.changes import Changes
 from controlplane.api.plan import Plans
+from controlplane.api.unsaved_data import warnings_of_unsaved
 from orb.clock import SystemClock
 from orb.lifecycle import TaskState
 from orb.v1 import control_pb2 as pb
 from orb.work import Report
 from tests.api.test_majorities import Server, warnings
-from tests.factories import a_service_spec, a_volume
+from tests.factories import a_replica_key, a_service_spec, a_volume
 from tests.reconcilers.test_joiners import Real
 
 WARNING = (
@@ -50,3 +51,15 @@ async def test_only_a_release_that_stops_such_a_task_warns(image, is_ready, chan
         for c in (planned.plan.changes, undone.changes)
     )
     assert tuple(told) == (expected, expected)
+
+
+@pytest.mark.parametrize(
+    ("name", "replicas", "expected"),
+    [("cache", 0, [WARNING]), ("kv", 1, [WARNING]), ("cache", 2, [])],
+)
+def test_it_also_warns_if_the_replica_goes_away(name, replicas, expected):
+    toy = Real()
+    toy.apply_app(a_service_spec("cache", replicas=1, image="redis", mounts=(a_volume(),)))
+    toy.run(10)
+    toy.apply_app(a_service_spec(name, replicas=replicas, image="redis", mounts=(a_volume(),)))
+    assert list(warnings_of_unsaved([(a_replica_key("cache/1"), 1)], toy.state)) == expected
