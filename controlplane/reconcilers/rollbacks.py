@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
+from controlplane.reconcilers.dependencies import is_opening
 from controlplane.reconcilers.failing import Failure
 from controlplane.reconcilers.replica_tasks import Place
 from controlplane.reconcilers.survey import Survey
@@ -72,15 +73,18 @@ def _stays(survey: Survey, release: Release, old: ServiceSpec, failed: str) -> b
         return has_worked and release.automatic
     if has_worked or any(_may_be_converting(survey.state, task) for task in tasks):
         return True
-    return any(map(_is_about_to_start, survey.kept.get(ServiceKey(*release.app, old.name), ())))
+    places = survey.kept.get(ServiceKey(*release.app, old.name), ())
+    return any(_is_about_to_start(survey, place) for place in places)
 
 
-def _is_about_to_start(place: Place) -> bool:
+def _is_about_to_start(survey: Survey, place: Place) -> bool:
     """Whether the old task was stopped for a first attempt. That one can start in this very pass,
     or while the rollback waits for a dependency."""
     service = place.service
-    if service.spec.update.failure_action is FailureAction.CONTINUE or place.replica.failures:
+    if service.spec.update.failure_action is FailureAction.CONTINUE:
         return False
+    if service.opened != service.revision and not is_opening(survey, service):
+        return False  # it has only given up a volume to a step that it waits for
     if any(task.revision == service.revision for task in place.ended):
         return False
     return any(task.successor == service.revision for task in (*place.stopping, *place.ended))
@@ -109,5 +113,6 @@ def _may_be_converting(state: State, task: Task) -> bool:
     """Whether it is a first attempt that is under way, and that is taken back if it fails."""
     action = state.services[task.replica.owner].spec.update.failure_action
     is_active = task.state >= TaskState.ASSIGNED and not task.ended  # reports come late
-    is_first = not state.replicas[task.replica].failures
+    failures, tasks = state.replicas[task.replica].failures, state.tasks_in(task.replica)
+    is_first = not any(one.revision == task.revision and one.since in failures for one in tasks)
     return is_active and is_first and (task.ready or action is not FailureAction.CONTINUE)

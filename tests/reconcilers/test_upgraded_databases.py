@@ -251,6 +251,27 @@ def test_it_returns_if_it_has_taken_the_port_of_a_service_that_returns():
     assert "the new version of db cannot stay: " in back.reason
 
 
+def test_it_returns_if_it_has_only_stopped_to_give_a_volume_to_a_step_that_fails():
+    wal = replace(a_volume("wal"), target="/wal")
+    old = with_container(OLD[1], mounts=(a_volume(), wal))
+    step = with_container(job("migrate::1", "crashes"), mounts=(wal,))
+    shop = Shop().apply(OLD[0], old).apply(OLD[0], replace(NEW, depends_on=(MIGRATE,)), step)
+    assert (shop.play(["wait"]).serving(), set(tasks_of_db(shop))) == (RETURNED, {"1"})
+
+
+def test_a_crash_of_its_old_task_does_not_count_against_the_new_image():
+    shop = Shop().apply(server("api::1", "1"), OLD[1])
+    toy = shop.toy
+    (old,) = (task for task in toy.state.tasks.values() if task.replica.service == "db")
+    toy.apply_app(server("api::1", "2"), database("hangs", "redis:8"))
+    toy.do(ReportTasks(node=old.node, reports=(failed(old),)))
+    toy.run(6)
+    assert toy.state.replicas[old.replica].failures
+    shop.broken = ("api", 2)
+    toy.run(60)
+    assert (toy.release()[0], tasks_of_db(shop)) == (3, ["1", "1", "hangs"])
+
+
 def test_it_stays_if_its_old_task_has_stopped_in_the_pass_of_the_failure():
     shop = Shop().apply(server("api::1", "1"), OLD[1])
     toy = shop.toy
