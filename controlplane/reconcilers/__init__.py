@@ -42,7 +42,6 @@ RECONCILERS: Final[tuple[Reconciler, ...]] = (
     losses,
     workers,
     copies,
-    renamed,
     dependencies,
     autoscale,
     replicas,
@@ -57,6 +56,7 @@ RECONCILERS: Final[tuple[Reconciler, ...]] = (
     handover,
     answers,
     releases,
+    renamed,  # after `releases`: a rollback in the same pass must refuse the removal
     trials,
     certificates,
     reap,

@@ -121,6 +121,21 @@ def beside_moves(survey: Survey, updates: Iterable[Place]) -> Iterator[Place]:
             yield place
 
 
+def after_moves(survey: Survey, updates: Iterable[Place]) -> Iterator[Place]:
+    """The *updates* without those that would stop while a move stops another replica of their
+    service in this pass. The next pass sees that move."""
+    moved: dict[ServiceKey, set[int]] | None = None
+    for place in updates:
+        if stops_first(survey.state, place):
+            if moved is None:
+                moved = {}
+                for one in _chosen(survey, _plan(survey)):
+                    moved.setdefault(one.service.key, set()).add(one.number)
+            if place.number not in moved.get(place.service.key, {place.number}):
+                continue
+        yield place
+
+
 def together_beside_moves(survey: Survey, group: Sequence[Place]) -> Sequence[Place]:
     """The *group* that has to stop as a whole; empty if one that needs more must wait for moves."""
     staying = [one for one in group if not all(map(survey.is_leaving, one.wanted))]

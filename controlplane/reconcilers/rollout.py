@@ -7,7 +7,7 @@ from controlplane.reconcilers.allowed_failures import ends_release
 from controlplane.reconcilers.avoided_nodes import nodes_to_avoid
 from controlplane.reconcilers.braked import cannot_stop, is_braked, keeps_its_turn
 from controlplane.reconcilers.delay_reasons import may_end
-from controlplane.reconcilers.drain import beside_moves, together_beside_moves
+from controlplane.reconcilers.drain import after_moves, beside_moves, together_beside_moves
 from controlplane.reconcilers.failing import (
     gets_another_try,
     has_done_its_work,
@@ -114,7 +114,7 @@ def _chosen(survey: Survey) -> Iterator[Place]:
     stuck: list[Place] = []
     # One that waits for its node uses up its turn, so that those that answer keep serving.
     due = (place for place in _due(survey, stuck) if not keeps_its_turn(survey, place))
-    yield from beside_moves(survey, one_per_node(survey, due))
+    yield from beside_moves(survey, one_per_node(survey, after_moves(survey, due)))
     group = fitting_together(survey, stuck)
     yield from together_beside_moves(survey, group) if group else stopping_for_heirs(survey, stuck)
 
