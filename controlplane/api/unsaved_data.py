@@ -10,20 +10,19 @@ from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.tables import State
 from orb.ids import AppKey, ReplicaKey, ServiceKey
 
-Unsaved = Sequence[tuple[ReplicaKey, int]]
-"""Replicas with the newest revision of their service."""
+Unsaved = Sequence[tuple[ReplicaKey, int | None]]
+"""Replicas with the newest revision of their service; None if an update waits for room."""
 
 
 def with_unsaved_data(state: State, app: AppKey) -> Unsaved:
     """The replicas with such a task that has served and is not ready now."""
     services = (state.services[ServiceKey(*app, one)] for one in state.services_of_app.get(app, ()))
     return [
-        (replica.key, service.revision)
+        (replica.key, None if lacks_room(state, task) else service.revision)
         for service in services
         for replica in state.replicas_in(service.key)
         for task in state.tasks_in(replica.key)
         if task.wanted and not task.ready and has_unsaved_data(state, service, task)
-        if not lacks_room(state, task)  # then an update waits
     ]
 
 
@@ -38,8 +37,8 @@ def warnings_of_unsaved(before: Unsaved, after: State) -> Iterator[str]:
             )
 
 
-def _stays(state: State, key: ReplicaKey, revision: int) -> bool:
+def _stays(state: State, key: ReplicaKey, revision: int | None) -> bool:
     service = state.services.get(key.owner)
-    if service is None or service.revision != revision or is_outgoing(state, key.owner):
+    if service is None or revision not in {None, service.revision} or is_outgoing(state, key.owner):
         return False
     return service.spec.is_global or key.number <= service.spec.replicas

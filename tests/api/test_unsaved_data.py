@@ -1,10 +1,13 @@
 """People hear before a release stops a Redis that may not have saved its changes."""
 
+from dataclasses import replace
+
 import pytest
 
 from controlplane.api.changes import Changes
 from controlplane.api.plan import Plans
-from controlplane.api.unsaved_data import warnings_of_unsaved
+from controlplane.api.unsaved_data import warnings_of_unsaved, with_unsaved_data
+from controlplane.state.commands import RegisterNode, ReportTasks
 from orb.clock import SystemClock
 from orb.lifecycle import TaskState
 from orb.v1 import control_pb2 as pb
@@ -63,3 +66,16 @@ def test_it_also_warns_if_the_replica_goes_away(name, replicas, expected):
     toy.run(10)
     toy.apply_app(a_service_spec(name, replicas=replicas, image="redis", mounts=(a_volume(),)))
     assert list(warnings_of_unsaved([(a_replica_key("cache/1"), 1)], toy.state)) == expected
+
+
+@pytest.mark.parametrize(("replicas", "expected"), [(1, []), (0, [WARNING])])
+def test_on_a_full_disk_only_an_update_waits_and_needs_no_warning(replicas, expected):
+    toy, mounts = Real(nodes=1), (a_volume(),)
+    toy.apply_app(a_service_spec("cache", replicas=1, image="redis:7", mounts=mounts))
+    toy.run(10)
+    (task,), (node,) = toy.state.tasks.values(), toy.state.nodes.values()
+    toy.do(RegisterNode(facts=replace(node.facts, disk_full=True)))
+    toy.do(ReportTasks(node=node.name, reports=(Report(task=task.id, state=TaskState.RUNNING),)))
+    before = with_unsaved_data(toy.state, task.replica.owner.owner)
+    toy.apply_app(a_service_spec("cache", replicas=replicas, image="redis:8", mounts=mounts))
+    assert list(warnings_of_unsaved(before, toy.state)) == expected
