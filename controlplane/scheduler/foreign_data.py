@@ -19,7 +19,6 @@ class _Wait(NamedTuple):
 
     since: Millis
     node: NodeName | None = None
-    is_for_anonymous: bool = False
 
 
 class ForeignData:
@@ -38,19 +37,16 @@ class ForeignData:
         foreign = self._volumes()
         anonymous = {key: name for name in foreign if (key := replica_of(name))}
         for request in waiting if foreign or self._waits else ():
-            # Named volumes that exist decide: anonymous ones may be much older.
+            # Named volumes decide: anonymous ones may be much older.
             named = list(_on_nodes(state, request))
-            own = [anonymous[one] for one in _new(state, request) if one in anonymous]
-            is_named = any(one in foreign or state.nodes_with_volume.get(one) for one in named)
-            names = named if is_named or not own else own
-            wait = self._waits.get(request.tasks[0], _Wait(now))
-            if (names or wait.node) and request.home is None and not request.blocked:
+            names = named or [anonymous[one] for one in _new(state, request) if one in anonymous]
+            was_told = self._waits.get(request.tasks[0], _Wait(now)).node is not None
+            if (names or was_told) and request.home is None and not request.blocked:
                 node = next((foreign[one] for one in names if one in foreign), None)
                 if node is None:
-                    leads = bool(named) and not (is_named and wait.is_for_anonymous)
-                    self._without_news(state, request, now, leads=leads)
+                    self._without_news(state, request, now, is_named=bool(named))
                     continue
-                self._waits[request.tasks[0]] = _Wait(now, node, names is own)
+                self._waits[request.tasks[0]] = _Wait(now, node)
                 request.blocked = (
                     f"waits for its data on {node}, which belongs to another cluster: if this "
                     "cluster replaces that one, run `orb-agent change-cluster` there, else stop "
@@ -62,21 +58,20 @@ class ForeignData:
         may have waited there. Those that this one knows from earlier wait once more."""
         known = {task: wait for task, wait in self._waits.items() if task in state.unplaced}
         if abs(now - self._passed_at) > UNSURE_MS:
-            none = _Wait(now)
-            known = {task: known.get(task, none)._replace(since=now) for task in state.unplaced}
+            known = {task: _Wait(now, known.get(task, _Wait(now)).node) for task in state.unplaced}
         self._waits, self._passed_at = known, now
 
     def _without_news(
-        self, state: State, request: PlacementRequest, now: Millis, *, leads: bool
+        self, state: State, request: PlacementRequest, now: Millis, *, is_named: bool
     ) -> None:
-        """Let the tasks wait a little longer. If the node has joined, a single replica goes there
-        if the wait *leads*. Others prefer the nodes with their volumes, or follow `FoundData`."""
+        """Let the tasks wait a little longer. If the node has joined, a single replica goes there;
+        several only prefer the nodes with their volumes. `FoundData` leads to anonymous ones."""
         wait = self._waits.get(request.tasks[0])
         if wait is None:
             return
         if wait.node in state.nodes:
             spec = state.services[request.service].spec
-            request.home = wait.node if leads and spec.replicas == 1 else None
+            request.home = wait.node if is_named and spec.replicas == 1 else None
         elif now - wait.since < UNSURE_MS:
             request.blocked = "waits some seconds for nodes that may have its data"
 

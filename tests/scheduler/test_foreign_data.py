@@ -2,8 +2,6 @@
 
 from dataclasses import replace
 
-import pytest
-
 from controlplane.scheduler import Scheduler
 from controlplane.scheduler.foreign_data import UNSURE_MS
 from controlplane.state.commands import AssignTasks
@@ -121,10 +119,13 @@ def test_a_new_leader_places_a_replica_without_known_data_at_once() -> None:
     assert chosen(Scheduler(lambda: {other: NodeName("n1")}), without_mounts()) == ["n2"]
 
 
-@pytest.mark.parametrize(("volumes", "node"), [((), "n3"), ((FULL_NAME,), "n1")])
-def test_an_anonymous_volume_decides_only_while_no_node_has_the_named_one(volumes, node) -> None:
-    foreign = {f"default.shop.{nameless(a_replica_key('web/1'), '/db')}": NodeName("n3")}
+def test_the_wait_for_a_named_volume_goes_on_while_its_node_joins() -> None:
+    anonymous = f"default.shop.{nameless(a_replica_key('web/1'), '/db')}"
+    foreign = {FULL_NAME: NodeName("n1"), anonymous: NodeName("n3")}
     scheduler = Scheduler(lambda: foreign)
     assert chosen(scheduler, waiting()) == []
-    foreign.clear()
-    assert chosen(scheduler, waiting(a_node("n1", volumes=volumes), a_node("n3")), 250) == [node]
+    del foreign[FULL_NAME]
+    assert chosen(scheduler, waiting(), 250) == []
+    del foreign[anonymous]
+    assert chosen(scheduler, waiting(a_node("n3")), 500) == []
+    assert chosen(scheduler, waiting(a_node("n3"), a_node("n1")), 750) == ["n1"]
