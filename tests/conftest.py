@@ -3,6 +3,7 @@
 import asyncio
 import gc
 import inspect
+import logging
 import os
 import time
 from collections.abc import Callable, Generator
@@ -103,6 +104,18 @@ def own_contexts(tmp_path_factory: pytest.TempPathFactory) -> Generator[None]:
         for name in ("ORB_SERVERS", "ORB_CERTS", "ORB_CONTEXT"):
             environment.delenv(name, raising=False)
         yield
+
+
+@pytest.fixture(autouse=True)
+def own_log_stream() -> Generator[None]:
+    """Remove the handler that a test has configured: its stream is closed afterwards, and a later
+    message would put a logging error into the output of another test."""
+    root = logging.root
+    before = list(root.handlers)
+    yield
+    for handler in list(root.handlers):
+        if type(handler) is logging.StreamHandler and handler not in before:
+            root.removeHandler(handler)
 
 
 @pytest.fixture
