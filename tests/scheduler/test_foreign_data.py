@@ -7,6 +7,7 @@ from controlplane.scheduler.foreign_data import UNSURE_MS
 from controlplane.state.commands import AssignTasks
 from controlplane.state.tables import Node, State
 from orb.ids import Millis, NodeName, TaskId
+from orb.lifecycle import TaskState
 from orb.spec import Mount, VolumeSpec
 from orb.volumes import nameless
 from tests.factories import (
@@ -129,3 +130,11 @@ def test_the_wait_for_a_named_volume_goes_on_while_its_node_joins() -> None:
     del foreign[anonymous]
     assert chosen(scheduler, waiting(a_node("n3")), 500) == []
     assert chosen(scheduler, waiting(a_node("n3"), a_node("n1")), 750) == ["n1"]
+
+
+def test_a_replica_that_has_served_here_does_not_wait_for_an_old_anonymous_volume() -> None:
+    served = replace(a_task(2, "web/1", node="n2"), state=TaskState.FAILED, served_since=NOW)
+    service = a_service(spec=a_service_spec(replicas=1))
+    state = a_state_with(a_node("n2"), service, served, a_task(3, "web/1"))
+    foreign = {f"default.shop.{nameless(a_replica_key('web/1'), '/db')}": NodeName("n1")}
+    assert chosen(Scheduler(lambda: foreign), state) == ["n2"]
