@@ -10,25 +10,24 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from controlplane.api.look import log
+from controlplane.api.new_volumes import Use, new_uses
 from controlplane.api.nodes import listed, natural
+from controlplane.api.volume_copies import warnings_of_copies
 from controlplane.rehearse.play import Course, play
-from controlplane.state import releases
 from controlplane.state.commands import Applied, ApplyApp
 from controlplane.state.other_apps import nodes_by_outside_volume
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import State
 from orb.ids import AppKey, Millis, NodeName, ReplicaKey
-from orb.lifecycle import Availability
-from orb.spec import AppSpec, Mount, MountKind, ServiceSpec
+from orb.spec import AppSpec
 
 REHEARSAL_S: Final = 1.5
 """How long `apply` waits for its rehearsal; then it warns without one. Clients wait for 5 s."""
-_Use = tuple[ServiceSpec, Mount]
 
 
 def meets_outside_data(state: State, app: AppKey, spec: AppSpec) -> bool:
     """Whether there may be a warning, for which the change must be rehearsed."""
-    return any(_with_data(state, app, spec)) or any(_of_several_copies(state, app, spec))
+    return any(_with_data(state, app, spec)) or any(warnings_of_copies(state, app, spec))
 
 
 async def rehearsed_in_time(before: State, command: ApplyApp, app: AppKey, now: Millis) -> Course:
@@ -54,75 +53,19 @@ def notes_on_outside_volumes(course: Course, spec: AppSpec) -> tuple[str, ...]:
         if name not in found and (why := _warning(course, use, name, nodes)):
             there = listed(sorted(nodes, key=natural))
             found[name] = f"warning: the volume {name} has data on {there}, {why}"
-    return (*found.values(), *_of_several_copies(course.before, course.app, spec))
-
-
-def _of_several_copies(state: State, app: AppKey, spec: AppSpec) -> Iterator[str]:
-    """A warning for each new volume that Orb has made on more nodes than it has replicas, as before
-    the loss of all servers. Nothing tells which copy is the newest."""
-    uses: dict[str, list[_Use]] = {}
-    for use, _ in _new(state, app, spec):
-        if use[1].is_local and not use[1].own_name:
-            uses.setdefault(use[1].source, []).append(use)
-    for name, its in uses.items():
-        full, users = f"{app.environment}.{app.app}.{name}", [service for service, _ in its]
-        if state.nodes_with_volume.get(full, 0) <= 1 or any(one.is_global for one in users):
-            continue
-        suitability = Suitability(state.nodes)
-        nodes = [
-            node.name
-            for node in state.nodes.values()
-            if full in node.facts.volumes and node.availability is Availability.ACTIVE
-            if all(suitability.suits(one.task.placement, node.name) for one in users)
-        ]
-        if len(nodes) > max(1, *(one.replicas for one in users)):
-            yield (
-                f"warning: the volume {name} is on {listed(sorted(nodes, key=natural))}, and Orb "
-                f"cannot tell which copy is the newest: {users[0].name} may start on an outdated "
-                "one. Cordon the wrong nodes before you apply, until it runs"
-            )
+    return (*found.values(), *warnings_of_copies(course.before, course.app, spec))
 
 
 def _with_data(
     state: State, app: AppKey, spec: AppSpec
-) -> Iterator[tuple[_Use, str, Sequence[NodeName]]]:
+) -> Iterator[tuple[Use, str, Sequence[NodeName]]]:
     """The uses of new volumes that have such data, with its name and nodes."""
-    new = list(_new(state, app, spec))
+    new = list(new_uses(state, app, spec))
     nodes = nodes_by_outside_volume(state, {name for _, name in new})
     yield from ((use, name, nodes[name]) for use, name in new if name in nodes)
 
 
-def _new(state: State, app: AppKey, spec: AppSpec) -> Iterator[tuple[_Use, str]]:
-    """The uses of volumes in which Orb knows of no data, with the names that Compose gives them."""
-    if not (uses := list(_volumes(spec))):
-        return
-    now = releases.current(state, app)
-    had = {mount.source for _, mount in _volumes(now.spec) if not mount.own_name} if now else set()
-    specs = (one.spec for one in state.services.values() if not one.spec.is_global)
-    used = {mount.own_name for one in specs for mount in one.task.container.mounts}
-    named = {mount.own_name for _, mount in uses}
-    for service, mount in uses:
-        name = mount.own_name or f"{app.app}_{mount.source}"
-        is_known = service.is_global if mount.own_name else mount.source in had or name in named
-        if not (is_known or name in used or _is_left(state, app, (service, mount))):
-            yield (service, mount), name
-
-
-def _is_left(state: State, app: AppKey, use: _Use) -> bool:
-    """Whether a replica returns to data that was left in the volume, as after `down`."""
-    service, mount = use
-    full = f"{app.environment}.{app.app}.{mount.source}"
-    data = f"name:{mount.own_name}" if mount.own_name else full
-    return any(f"{data}/{number + 1}" in state.left_on for number in range(service.replicas or 1))
-
-
-def _volumes(spec: AppSpec) -> Iterator[_Use]:
-    for service in spec.services:
-        mounts = service.task.container.mounts
-        yield from ((service, one) for one in mounts if one.kind is MountKind.VOLUME)
-
-
-def _warning(course: Course, use: _Use, name: str, nodes: Sequence[NodeName]) -> str:
+def _warning(course: Course, use: Use, name: str, nodes: Sequence[NodeName]) -> str:
     service, mount = use
     if not mount.own_name:
         return (
