@@ -79,3 +79,13 @@ def test_on_a_full_disk_only_an_update_waits_and_needs_no_warning(replicas, expe
     before = with_unsaved_data(toy.state, task.replica.owner.owner)
     toy.apply_app(a_service_spec("cache", replicas=replicas, image="redis:8", mounts=mounts))
     assert list(warnings_of_unsaved(before, toy.state)) == expected
+
+
+def test_it_warns_if_the_service_stays_only_until_the_release_is_done():
+    toy, web = Real(), a_service_spec("web", replicas=1)
+    toy.apply_app(a_service_spec("cache", replicas=1, image="redis", mounts=(a_volume(),)), web)
+    toy.run(30)
+    toy.apply_app(web)
+    key = a_replica_key("cache/1")
+    assert toy.state.services[key.owner].revision == 1
+    assert list(warnings_of_unsaved([(key, 1)], toy.state)) == [WARNING]

@@ -8,11 +8,12 @@ from controlplane.state.commands import RestartServices, ScaleService, SetReleas
 from controlplane.state.view import Measured
 from orb.ids import Millis
 from orb.lifecycle import Availability, TaskState
-from orb.spec import FailureAction, UpdateConfig, UpdateOrder
+from orb.spec import FailureAction, Mount, MountKind, UpdateConfig, UpdateOrder
 from orb.work import Report
 from tests.factories import a_service_key, a_service_spec
 from tests.reconcilers.settling import Toy, failed
 from tests.reconcilers.test_steps import CANARY, GOES_ON, WEB, S, a_toy, shares, steer, web
+from tests.reconcilers.test_upgraded_databases import with_container
 
 SLOW = replace(CANARY, bake_ms=Millis(300_000))
 API = a_service_spec("api", replicas=1)
@@ -257,3 +258,25 @@ def test_a_resume_without_steps_replaces_no_replica_while_the_gate_fails():
     steer(toy, Steering.RESUME)
     toy.run(60, 2_000)
     assert (toy.release()[1], sorted(revisions(toy))) == (S.PAUSED, [1, 1, 1, 1, 2])
+
+
+def test_the_good_version_does_not_replace_an_earlier_canary_that_has_written_to_its_folder():
+    def writing(image, replicas):
+        spec = web(image, replicas=replicas, update=GOES_ON, rollout=SLOW)
+        folder = Mount(kind=MountKind.BIND, source="/srv/uploads", target="/uploads")
+        return with_container(spec, mounts=(folder,))
+
+    toy = Toy()
+    toy.apply_app(writing("app:v1", 1))
+    toy.run(60, 2_000)
+    toy.apply_app(writing("app:v2", 1))
+    toy.run(30, 2_000)
+    reject(toy).do(ScaleService(service=WEB, replicas=3))
+    toy.behaviour = lambda t: failed(t) if t.revision == 1 else None
+    toy.run(30)
+    toy.apply_app(writing("app:v3", 3))
+    toy.traffic = {(WEB, 4): Measured(requests=1_000, errors=1_000)}
+    toy.run(610, 2_000)
+    toy.behaviour = lambda _: None
+    toy.run(400, 5_000)
+    assert (toy.release()[:2], sorted(revisions(toy))) == ((4, S.FAILED), [1, 2, 2])

@@ -285,3 +285,17 @@ def test_it_stays_if_its_old_task_has_stopped_in_the_pass_of_the_failure():
     toy.do(ReportTasks(node=old.node, reports=(stopped,)))
     assert (shop.play(["wait"]).serving(), tasks_of_db(shop)) == (KEPT, ["1", "2"])
     assert toy.state.releases[SHOP][2].status is ReleaseStatus.FAILED
+
+
+def test_it_stays_if_the_step_that_took_its_volume_completes_in_the_pass_of_the_failure():
+    wal = replace(a_volume("wal"), target="/wal")
+    shop = Shop().apply(server("api::1", "1"), with_container(OLD[1], mounts=(a_volume(), wal)))
+    step = with_container(job("migrate::1", "hangs"), mounts=(wal,))
+    toy = shop.toy
+    toy.apply_app(server("api::1", "2"), replace(NEW, depends_on=(MIGRATE,)), step)
+    toy.run(6)
+    newest = {task.replica.service: task for task in toy.state.tasks.values()}
+    done = Report(task=newest["migrate"].id, state=TaskState.STOPPED, exit_code=0)
+    toy.do(ReportTasks(node=newest["api"].node, reports=(failed(newest["api"]),)))
+    toy.do(ReportTasks(node=newest["migrate"].node, reports=(done,)))
+    assert (shop.play(["wait"]).serving(), tasks_of_db(shop)) == (KEPT, ["1", "2"])
