@@ -83,6 +83,7 @@ def rollouts(look: Look, wanted: Filter) -> Iterator[RolloutView]:
 def _survey(look: Look) -> Survey:
     view = View(
         state=look.state,
+        heard=look.heard,
         why_data_waits=look.why_data_waits,
         watching_since=look.watching_since,
         jumps=look.jumps,

@@ -305,6 +305,8 @@ def informed_at(survey: Survey, wait_ms: int | None = None) -> Millis:
     have ended meanwhile. At the latest, it ends when each node has reported or is suspect."""
     view = survey.view
     end = _all_connected_at(view, view.watching_since) + SUSPECT_AFTER_MS * view.patience
+    if end <= survey.now < end + DOWN_AFTER_MS and survey.has_unheard_nodes:
+        end = survey.now + 1  # they become suspect in this pass, and only the next one sees that
     if wait_ms is not None:
         end = min(end, view.watching_since + wait_ms * view.patience)
     return Millis(end)

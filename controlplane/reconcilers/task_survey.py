@@ -40,6 +40,12 @@ class TaskSurvey:
         """How much time has passed, without what the leader's clock has skipped."""
         return self.now - self.view.jumps.shifted(since)
 
+    @cached_property
+    def has_unheard_nodes(self) -> bool:
+        """Whether a node counts as ready although it has not reported to this leader."""
+        nodes = self.state.nodes.values()
+        return any(n.status is NodeStatus.READY and n.name not in self.view.heard for n in nodes)
+
     def node_of(self, task: Task) -> Node | None:
         """The node of a task; None if it has none or the node was removed."""
         return None if task.node is None else self.state.nodes.get(task.node)

@@ -132,3 +132,21 @@ def test_a_drain_does_not_repeat_a_job_that_has_completed_meanwhile(*, has_compl
         toy.behaviour = lambda task: Report(task=task.id, state=TaskState.STOPPED, exit_code=0)
     toy.run(5)
     assert len(toy.state.tasks) == (1 if has_completed else 2)
+
+
+@pytest.mark.parametrize("step_ms", [250, 300])
+@pytest.mark.parametrize("waits_for", ["delay_ms", "monitor_ms"])
+def test_a_new_task_that_died_with_the_leader_proves_nothing(waits_for: str, step_ms: int) -> None:
+    update = UpdateConfig(order=UpdateOrder.STOP_FIRST, **{waits_for: Millis(20_000)})
+    replicas = 2 if waits_for == "delay_ms" else 1
+    toy = a_toy(web(replicas=replicas, rollout=None, update=update))
+    toy.apply_app(web("app:v2", replicas=replicas, rollout=None, update=update))
+    toy.run(18)
+    [new] = (task for task in toy.state.tasks.values() if task.revision == 2)
+    old = [task.id for task in toy.state.tasks.values() if task.wanted and task.revision == 1]
+    pass_without_leader(toy, 1)
+    toy.silent.append(new.node)
+    del toy.heard[new.node]
+    toy.run(6, step_ms=step_ms)
+    assert [one for one in old if toy.state.tasks[one].wanted] == old
+    assert toy.release() == (2, ReleaseStatus.ROLLING, "")
