@@ -64,12 +64,26 @@ def why_displaced(state: State, key: ReplicaKey) -> str:
 
 
 def costs_too_much(state: State, task: Task, victims: Sequence[Victim]) -> bool:
-    """Whether the task only needs room beside the one that it updates, and a victim could not just
-    move. That one would stay down: other tasks of the update take the room that becomes free."""
+    """Whether a victim could not just move, although the replica of the task has room elsewhere.
+    That victim would stay down, because nothing moves the task back."""
+    has_room = _is_second(state, task) or _may_return(state, task)
+    return has_room and any(_would_stay_down(state, one) for one in victims)
+
+
+def _is_second(state: State, task: Task) -> bool:
+    """Whether the task only needs room beside the one that it updates, and that one has served."""
     old = (one for one in state.tasks_in(task.replica) if one.revision != task.revision)
-    nodes = (state.nodes.get(one.node) for one in old if one.wanted and one.ready and one.node)
-    is_second = any(node and _keeps_its_tasks(node) for node in nodes)
-    return is_second and any(_would_stay_down(state, one) for one in victims)
+    served = (one for one in old if one.wanted and (one.ready or one.served_since is not None))
+    nodes = (state.nodes.get(one.node) for one in served if one.node)
+    return any(node and _keeps_its_tasks(node) for node in nodes)
+
+
+def _may_return(state: State, task: Task) -> bool:
+    """Whether the task avoids a node only because earlier ones have failed there. If it finds no
+    other, the next task avoids none."""
+    replica = state.replicas[task.replica]
+    names = (one for one in task.avoid if one in replica.failed_on and one not in replica.lacks)
+    return any(node and node.schedulable for node in map(state.nodes.get, names))
 
 
 def _keeps_its_tasks(node: Node) -> bool:
