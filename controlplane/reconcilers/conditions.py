@@ -6,7 +6,7 @@ from controlplane.reconcilers.failing import gets_another_try
 from controlplane.reconcilers.replica_tasks import Place
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.finishing import is_meant_to_end
-from controlplane.state.last_tasks import has_succeeded
+from controlplane.state.last_tasks import has_succeeded, is_periodic
 from orb.lifecycle import Desired, TaskState
 from orb.spec import Condition
 
@@ -16,6 +16,8 @@ def meets(survey: Survey, place: Place, condition: Condition) -> bool:
     started again has shown no health."""
     if condition is Condition.STARTED and _was_abandoned(place):
         return not gets_another_try(survey, place)
+    if condition is Condition.STARTED and _has_had_a_run(place):
+        return True
     if condition is Condition.HEALTHY:
         done = (task for task in place.ended if is_meant_to_end(place.service.spec, task))
         place = replace(place, ended=tuple(done))
@@ -28,6 +30,13 @@ def _was_abandoned(place: Place) -> bool:
     if last is None or not last.abandoned or last.desired is not Desired.RUN or place.wanted:
         return False
     return last.revision == place.service.revision and last.served_since is not None
+
+
+def _has_had_a_run(place: Place) -> bool:
+    """Whether it is a periodic task whose newest revision has started. The next run may be a day
+    away."""
+    runs = (task for task in place.ended if task.revision == place.service.revision)
+    return is_periodic(place.service.spec) and any(one.served_since is not None for one in runs)
 
 
 def _runs(place: Place, condition: Condition) -> bool:

@@ -9,13 +9,13 @@ from controlplane.reconcilers.deadlines import allowed_ms
 from controlplane.reconcilers.delay_reasons import awaited_stop, stuck_at
 from controlplane.reconcilers.fitting import allowed_nodes, finds_node
 from controlplane.reconcilers.releases import has_converged, is_settled
-from controlplane.reconcilers.replica_tasks import Place, is_over
+from controlplane.reconcilers.replica_tasks import Place, has_failed, is_over
 from controlplane.reconcilers.steps import newest_ready, settling_ms, size
 from controlplane.reconcilers.survey import Survey
 from controlplane.scheduler.preempt import why_displaced
 from controlplane.state import colocation, taken_copies
 from controlplane.state.kept_databases import is_kept, why_kept
-from controlplane.state.last_tasks import is_good_end
+from controlplane.state.last_tasks import is_good_end, is_periodic
 from controlplane.state.shares import is_in_steps
 from controlplane.state.tables import Service, Task
 from orb.ids import Millis
@@ -85,10 +85,10 @@ def _why_failing(survey: Survey, place: Place) -> str:
     for task in (*place.wanted, *place.stopping):
         if is_kept(survey.state, task, survey.now):
             return why_kept(place.replica.key.name, task.node)
-    return next(_reasons(survey, place), "")
+    return next(_failures(survey, place), "") or next(_delays(survey, place), "")
 
 
-def _reasons(survey: Survey, place: Place) -> Iterator[str]:
+def _failures(survey: Survey, place: Place) -> Iterator[str]:
     name, last = place.replica.key.name, place.last
     recent = [at for at in place.replica.failures if survey.now - at <= FAILURES_MS]
     said = "" if last is None else f": {last.message or f'exit code {last.exit_code}'}"
@@ -98,6 +98,20 @@ def _reasons(survey: Survey, place: Place) -> Iterator[str]:
     is_at_its_end = last is not None and not place.wanted and is_over(place, survey.now)
     if is_at_its_end and last is not None and not is_good_end(place.service.spec, last):
         yield f"{name} failed, and its restart policy allows no further attempt{said}"
+    if _awaits_run_after_failure(place):
+        yield f"the last run of {name} failed{said}"
+
+
+def _awaits_run_after_failure(place: Place) -> bool:
+    """Whether it is a periodic task whose newest revision has failed in its last run."""
+    last, service = place.last, place.service
+    if last is None or place.wanted or last.revision != service.revision:
+        return False
+    return is_periodic(service.spec) and has_failed(place, last)
+
+
+def _delays(survey: Survey, place: Place) -> Iterator[str]:
+    name = place.replica.key.name
     if (stop := awaited_stop(survey, place)) is not None and _is_overdue(survey, stop[0]):
         yield f"{stop[1]}, which is overdue"
     for task in place.wanted:

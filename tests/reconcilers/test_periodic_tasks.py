@@ -12,11 +12,11 @@ from controlplane.reconcilers.next_steps import next_step
 from controlplane.state.tables import Task
 from orb.ids import Millis, ReplicaKey
 from orb.lifecycle import Availability, ReleaseStatus, TaskState
-from orb.spec import Healthcheck, Mode, Port, RestartPolicy, ServiceSpec
+from orb.spec import Dependency, Healthcheck, Mode, Port, RestartPolicy, ServiceSpec
 from orb.work import Report
 from tests.api.looks import a_look
 from tests.factories import a_service_key, a_service_spec, a_task_spec
-from tests.reconcilers.settling import Toy, failed
+from tests.reconcilers.settling import Toy, failed, runs_well
 
 HOUR_S = 3_600
 DONE = (2, ReleaseStatus.DONE, "")
@@ -153,3 +153,29 @@ def test_a_worker_that_ends_after_its_jobs_is_no_problem(image, ports, is_proble
         any("times in the last" in one for one in status(toy.look(), Filter()).problems)
         is is_problem
     )
+
+
+def after_a_failed_run(*others: ServiceSpec) -> Runs:
+    toy = Runs()
+    toy.behaviour = runs_well
+    toy.apply_app(periodic("v1", replicas=1), *others)
+    toy.run(60, 1_000)
+    toy.behaviour = lambda task: failed(task) if task.replica.service == "web" else None
+    toy.run(600, 10_000)
+    return toy
+
+
+def test_commands_do_not_wait_for_the_next_run_after_a_failed_one() -> None:
+    toy = after_a_failed_run()
+    health, why = health_of(toy.look().survey, toy.state.services[a_service_key()])
+    assert (health, why.partition(":")[0]) == (Health.FAILING, "the last run of web/1 failed")
+
+
+def test_a_failed_run_holds_up_no_release_of_a_service_that_only_needs_its_start() -> None:
+    def api(image: str) -> ServiceSpec:
+        return replace(a_service_spec("api", image=image), depends_on=(Dependency(service="web"),))
+
+    toy = after_a_failed_run(api("v1"))
+    toy.apply_app(periodic("v1", replicas=1), api("v2"))
+    toy.run(120, 1_000)
+    assert toy.release() == DONE
