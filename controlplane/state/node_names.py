@@ -69,13 +69,16 @@ def why_refused(state: State, former: str) -> str:
 def _why_taken(state: State, old: NodeName, new: NodeName) -> str:
     if new == old:
         return f"{old} has that name already"
+    tied = (key for key, one in state.replicas.items() if new in _nodes_with_data(one))
+    key = min(tied, default=None)
+    if new in state.nodes and key is not None:
+        return f"there is a node {new} already; choose another name. {_named(key)} has data there"
     if new in state.nodes:
         return (
             f"there is a node {new} already; choose another name. If it is the machine of {old} "
             f"and has no newer data, stop its agent and run `orbctl forget {new}` first"
         )
-    tied = (key for key, one in state.replicas.items() if new in _nodes_with_data(one))
-    if (key := min(tied, default=None)) is not None:
+    if key is not None:
         return f"{_named(key)} has had its data on a removed node {new}; choose another name"
     return ""
 

@@ -137,6 +137,14 @@ def test_the_name_of_another_node_or_of_lost_data_is_refused() -> None:
     ]
 
 
+def test_a_refusal_does_not_advise_to_forget_a_node_whose_name_would_stay_taken() -> None:
+    toy, pinned = Real(nodes=3), Placement(constraints=("node.name == n2",))
+    release(toy, a_service_spec("db", replicas=1, mounts=(a_volume("x", "/x"),), placement=pinned))
+    silence(toy, "n1")
+    told = "there is a node n2 already; choose another name. shop.db/1 has data there"
+    assert answer(toy, "n1", "n2").why == told
+
+
 def test_a_node_is_asked_for_a_folder_that_a_removed_one_of_its_name_has_lacked() -> None:
     toy = Real(nodes=3)
     having = without_paths(toy)
