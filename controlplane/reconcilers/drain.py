@@ -41,6 +41,7 @@ from controlplane.reconcilers.survey import Survey
 from controlplane.state import colocation
 from controlplane.state.commands import CreateTasks, StopTasks
 from controlplane.state.ended_lenders import ended_lenders
+from controlplane.state.kept_databases import with_joined
 from controlplane.state.last_tasks import (
     ended_by_itself,
     runs_once,
@@ -130,10 +131,18 @@ def after_moves(survey: Survey, updates: Iterable[Place]) -> Iterator[Place]:
             if moved is None:
                 moved = {}
                 for one in _chosen(survey, _plan(survey)):
-                    moved.setdefault(one.service.key, set()).add(one.number)
+                    for key in _stopped_by_move(survey, one):
+                        moved.setdefault(key.owner, set()).add(key.number)
             if place.number not in moved.get(place.service.key, {place.number}):
                 continue
         yield place
+
+
+def _stopped_by_move(survey: Survey, place: Place) -> Iterator[ReplicaKey]:
+    """The replica, and those that share containers with it if it is down while it moves."""
+    yield place.replica.key
+    if must_stop_first(survey, place):
+        yield from (one.replica for task in place.wanted for one in with_joined(survey.state, task))
 
 
 def together_beside_moves(survey: Survey, group: Sequence[Place]) -> Sequence[Place]:

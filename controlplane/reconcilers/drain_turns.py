@@ -22,7 +22,7 @@ from controlplane.reconcilers.sweep import PROVE_MS
 from controlplane.state import colocation
 from controlplane.state.last_tasks import ended_by_itself, has_completed_work, runs_once
 from controlplane.state.tables import ENDED_TASKS_PER_REPLICA_MAX, Service, Task
-from orb.ids import Millis
+from orb.ids import Millis, ServiceKey
 from orb.lifecycle import Desired, TaskState
 from orb.spec import ServiceSpec
 
@@ -105,8 +105,8 @@ def _keeps_failing(survey: Survey, place: Place) -> bool:
 def _with_failed_sidecars(
     survey: Survey, service: Service, places: Sequence[Place]
 ) -> dict[int, Place]:
-    """The sidecars that have not worked since they moved, by the numbers of the replicas that they
-    have followed. Only of those services that further moves would take a serving task from."""
+    """The sidecars that have not worked since their move or update, by the numbers of the replicas
+    that they follow. Only of those services that further moves would take a serving task from."""
     state = survey.state
     leaving = {one.replica.key: one for one in places if any(map(survey.is_leaving, one.wanted))}
     tasks = (one for key in colocation.all_followers(state, leaving) for one in state.tasks_in(key))
@@ -115,10 +115,22 @@ def _with_failed_sidecars(
     return {
         leader.number: sidecar
         for owner in owners
-        for sidecar in _unproven(survey, state.services[owner], is_cut=is_cut)
+        for sidecar in (
+            *_unproven(survey, state.services[owner], is_cut=is_cut),
+            *(_down_for_now(survey, owner) if is_cut else ()),
+        )
         for leader in colocation.all_leaders(state, sidecar.replica.key)
         if leader.owner == service.key and leader not in leaving
     }
+
+
+def _down_for_now(survey: Survey, key: ServiceKey) -> Iterator[Place]:
+    """The replicas that Orb has stopped, as for an update, while the next task may get ready."""
+    for place in survey.kept.get(key, ()):
+        last = _last_that_worked(survey, place, 0)
+        is_stopped = last is not None and last.desired is Desired.STOP
+        if is_stopped and _must_serve(place) and not is_late(survey, place):
+            yield place
 
 
 def _unproven(survey: Survey, service: Service, *, is_cut: bool = False) -> Iterator[Place]:

@@ -5,12 +5,17 @@ from dataclasses import replace
 import pytest
 
 from controlplane.state.commands import RegisterNode
-from orb.lifecycle import Availability, ReleaseStatus
+from orb.lifecycle import Availability, ReleaseStatus, TaskState
 from orb.spec import RestartCondition, UpdateConfig, UpdateOrder
+from orb.work import Report
 from tests.factories import a_service_spec, a_task_spec, some_facts, some_resources
-from tests.reconcilers.test_joiners import Real
+from tests.reconcilers.same_pass import broken
+from tests.reconcilers.test_joiners import Real, joining
 from tests.reconcilers.test_rollback_with_dependencies import MIGRATE, Shop, job
 from tests.reconcilers.test_upgraded_databases import database
+from tests.soak import blocks
+
+RELEASES_PER_BLOCK = 20
 
 
 def web(cpus):
@@ -43,3 +48,35 @@ def test_a_renamed_database_runs_on_if_its_optional_migration_fails_the_release(
     shop.apply(replace(db, name="db2"), once).play(["wait"])
     serving = [task.id for task in shop.toy.state.tasks.values() if task.ready and task.wanted]
     assert (serving, shop.toy.release()) == ([first.id], (3, ReleaseStatus.DONE, ""))
+
+
+@pytest.mark.parametrize("block", blocks(30, tested=2))
+def test_no_command_in_a_release_takes_a_service_down_needlessly(block):
+    seeds = range(block * RELEASES_PER_BLOCK, (block + 1) * RELEASES_PER_BLOCK)
+    assert [found for found in map(broken, seeds) if found] == []
+
+
+@pytest.mark.parametrize(("ready_s", "moved_s"), [(20, 20), (1_000, 60)])
+def test_a_drain_waits_for_a_sidecar_that_is_down_for_its_update(ready_s, moved_s):
+    def side(image):
+        spec = joining("side", "web", replicas=2)
+        task = replace(spec.task, container=replace(spec.task.container, image=image))
+        return replace(spec, task=task, update=UpdateConfig(order=UpdateOrder.STOP_FIRST))
+
+    def starts_slowly(task):
+        is_ready = task.revision == 1 or toy.now >= began + ready_s * 1_000
+        return Report(task=task.id, state=TaskState.RUNNING, ready=is_ready, container_id="c")
+
+    toy = Real(nodes=3)
+    toy.apply_app(web(1), side("v1"))
+    toy.run(90, step_ms=3_000)
+    toy.behaviour, began = starts_slowly, toy.now
+    toy.apply_app(web(1), side("v2"))
+    toy.run(2)
+    wanted = (task for task in toy.state.tasks.values() if task.wanted)
+    (last,) = (task for task in wanted if task.replica.service == "side" and task.ready)
+    toy.set_availability(last.node, Availability.DRAINING)
+    toy.run(moved_s - 3)
+    assert toy.state.tasks[last.id].wanted
+    toy.run(15)
+    assert not toy.state.tasks_on_node.get(last.node)
