@@ -540,3 +540,70 @@ def test_the_options_of_a_new_volume_reach_the_disk(tmp_path, monkeypatch) -> No
     run(Volumes(Storing(tmp_path), OWNER, None).have(task))
 
     assert synced == [tmp_path / "opts.json"]
+
+
+class Restored(Left):
+    """An engine that stores the volume of the *folder* itself, as after `docker volume rm`."""
+
+    def __init__(self, folder: Path, files: tuple[str, ...]) -> None:
+        super().__init__(folder.parent.parent)
+        self.point = self.root / "volumes" / folder.name
+        self.point.mkdir(parents=True)
+        for name in files:
+            (self.point / name).touch()
+        self.volumes = [{"Name": folder.name, "Mountpoint": str(self.point), "Labels": None}]
+
+    async def read(self, call: Callable[..., Any], *given: Any, **more: Any) -> Any:
+        if call.__name__ == "inspect_volume" and given[0] == self.point.name:
+            return self.volumes[0]
+        return await super().read(call, *given, **more)
+
+
+def restored(root: Path, owner: Owner, files=("newer rows",)) -> tuple[Volumes, Path]:
+    _, folder = renamed(root, owner)
+    return Volumes(Restored(folder, files), OWNER, root / "volumes.json"), folder
+
+
+def told_of_two_copies(name: str, folder: Path) -> str:
+    return (
+        f"the volume {name} has its data in {folder.parent.parent}/volumes/{name}, and {folder} "
+        "has another copy that is not in use, as after a restore with `docker volume rm`: back up "
+        f"the first one, and if it is the newest, run `mv -T {folder} "
+        f"{folder.parent}/outdated-{folder.name}` there"
+    )
+
+
+def used_name(volumes: Volumes) -> str:
+    task = an_assignment(spec=a_task_spec(mounts=(a_volume(),)))
+    run(volumes.have(task))
+    return volumes.of(task.replica.owner.owner).name("data")
+
+
+def test_the_folder_of_a_restored_volume_is_named_until_it_is_moved_aside(tmp_path: Path) -> None:
+    volumes, folder = restored(tmp_path, OWNER)
+    run(volumes.here())
+    assert volumes.trouble == told_of_two_copies(folder.name, folder)
+    folder.rename(folder.with_name(f"outdated-{folder.name}"))
+    assert (run(volumes.here()), volumes.trouble) == (["default.shop.data"], "")
+
+
+def test_a_renamed_node_continues_with_a_restored_volume(tmp_path: Path) -> None:
+    volumes, folder = restored(tmp_path, replace(OWNER, node="old"))
+    assert used_name(volumes) == folder.name
+
+
+def test_it_waits_if_the_outdated_folder_has_got_the_new_name(tmp_path: Path) -> None:
+    volumes, folder = restored(tmp_path, replace(OWNER, node="old"))
+    new = folder.rename(folder.with_name(OWNER.volume("default", "shop", "data")))
+    with pytest.raises(RuntimeFailure) as caught:
+        used_name(volumes)
+    told = told_of_two_copies(folder.name, new)
+    assert (str(caught.value), caught.value.temporary) == (told, True)
+    new.rename(new.with_name(f"outdated-{new.name}"))
+    assert used_name(volumes) == folder.name
+
+
+def test_an_empty_volume_of_the_former_name_does_not_replace_the_folder(tmp_path: Path) -> None:
+    volumes, folder = restored(tmp_path, replace(OWNER, node="old"), files=())
+    new = folder.rename(folder.with_name(OWNER.volume("default", "shop", "data")))
+    assert used_name(volumes) == new.name

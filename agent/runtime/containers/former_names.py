@@ -11,6 +11,7 @@ from shlex import quote
 
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.body import ENDS_KEPT, LABEL_OWNER, Owner
+from agent.runtime.containers.outdated_folders import replaces, two_copies
 from agent.runtime.containers.volume_folders import has_folder, look_at
 from agent.runtime.containers.volume_places import SHARED, Volume, has_files, is_folder_of_ours
 
@@ -29,14 +30,17 @@ class FormerNames:
     async def to_use(self, inspect: _Inspect) -> str:
         """The name for tasks. A volume without a folder of ours keeps its former one: the engine
         cannot rename it. Raises RuntimeFailure."""
-        if (
-            not self.names
-            or await self._has_folder(self.name, *self.names)
-            or await inspect(self.name)
-        ):
+        if not self.names or await inspect(self.name):
             return self.name
         found = await inspect(self.names[0])
-        return self.names[0] if found and not is_folder_of_ours(found) else self.name
+        if not found or is_folder_of_ours(found):
+            return self.name
+        if self.root is None or not await self._has_folder(self.name, *self.names):
+            return self.names[0]
+        if await replaces(found, self.root / self.name):  # it was renamed with the others
+            raise RuntimeFailure(two_copies(found, self.root / self.name), temporary=True)
+        is_newer = await replaces(found, self.root / self.names[0])
+        return self.names[0] if is_newer and not await self._has_folder(self.name) else self.name
 
     async def check_moved(self, found: Volume | None) -> None:
         """Raise RuntimeFailure if the data is in a folder with a former name. The engine may have

@@ -39,6 +39,7 @@ from agent.runtime.containers.former_names import FormerNames, former_names, is_
 from agent.runtime.containers.listed_states import still_runs
 from agent.runtime.containers.mounts import OwnVolumes
 from agent.runtime.containers.moving import moved
+from agent.runtime.containers.outdated_folders import misplaced_data
 from agent.runtime.containers.plugin_volumes import with_folders_only_here
 from agent.runtime.containers.replica_containers import containers_of
 from agent.runtime.containers.volume_folders import (
@@ -59,7 +60,6 @@ from agent.runtime.containers.volume_places import (
     create_on_folder,
     hides,
     is_folder_of_ours,
-    left_behind,
     past_users,
     remove_empty,
     remove_former,
@@ -116,7 +116,7 @@ class Volumes:
         root = await self._folders()
         ours = [each for each in listed if each["Name"] in mine]
         with suppress(NoAnswer, OSError):  # the last warning stays
-            self.trouble = await left_behind(self._engine, ours, root, self._owner.label)
+            self.trouble = await misplaced_data(self._engine, ours, root, self._owner.label)
         pruned = [name for name in self._book if name not in there]
         kept = (self._book[name] for name in await self._pruned.kept(root, pruned))
         return sorted({*mine.values(), *kept, *(key.removeprefix(SHARED) for key in shared)})
