@@ -6,9 +6,10 @@ import pytest
 
 from controlplane.api.changes import Changes
 from controlplane.api.plan import Plans
-from controlplane.api.unsaved_data import warnings_of_unsaved, with_unsaved_data
+from controlplane.api.unsaved_data import Needed, warnings_of_unsaved, with_unsaved_data
 from controlplane.state.commands import RegisterNode, ReportTasks
 from orb.clock import SystemClock
+from orb.container import Networking
 from orb.lifecycle import TaskState
 from orb.v1 import control_pb2 as pb
 from orb.work import Report
@@ -16,6 +17,7 @@ from tests.api.test_majorities import Server, warnings
 from tests.factories import a_replica_key, a_service_spec, a_volume
 from tests.reconcilers.test_joiners import Real
 
+CACHE = a_replica_key("cache/1")
 WARNING = (
     "warning: cache/1 is not ready and may have unsaved changes, which this release loses when it "
     "stops it: if the disk of its data is full, first make room and wait until it is ready"
@@ -65,7 +67,7 @@ def test_it_also_warns_if_the_replica_goes_away(name, replicas, expected):
     toy.apply_app(a_service_spec("cache", replicas=1, image="redis", mounts=(a_volume(),)))
     toy.run(10)
     toy.apply_app(a_service_spec(name, replicas=replicas, image="redis", mounts=(a_volume(),)))
-    assert list(warnings_of_unsaved([(a_replica_key("cache/1"), 1)], toy.state)) == expected
+    assert list(warnings_of_unsaved([Needed(CACHE, CACHE, 1)], toy.state)) == expected
 
 
 @pytest.mark.parametrize(("replicas", "expected"), [(1, []), (0, [WARNING])])
@@ -86,6 +88,20 @@ def test_it_warns_if_the_service_stays_only_until_the_release_is_done():
     toy.apply_app(a_service_spec("cache", replicas=1, image="redis", mounts=(a_volume(),)), web)
     toy.run(30)
     toy.apply_app(web)
-    key = a_replica_key("cache/1")
-    assert toy.state.services[key.owner].revision == 1
-    assert list(warnings_of_unsaved([(key, 1)], toy.state)) == [WARNING]
+    assert toy.state.services[CACHE.owner].revision == 1
+    assert list(warnings_of_unsaved([Needed(CACHE, CACHE, 1)], toy.state)) == [WARNING]
+
+
+@pytest.mark.parametrize(("image", "expected"), [("vpn:1", []), ("vpn:2", [WARNING])])
+def test_it_warns_if_the_container_that_it_joins_is_replaced(image, expected):
+    toy = Real()
+    cache = a_service_spec("cache", replicas=1, image="redis", mounts=(a_volume(),))
+    container = replace(cache.task.container, networking=Networking(mode="service:vpn"))
+    cache = replace(cache, task=replace(cache.task, container=container))
+    toy.apply_app(a_service_spec("vpn", replicas=1, image="vpn:1"), cache)
+    toy.run(30)
+    (task,) = toy.state.tasks_in(CACHE)
+    toy.do(ReportTasks(node=task.node, reports=(Report(task=task.id, state=TaskState.RUNNING),)))
+    before = with_unsaved_data(toy.state, CACHE.owner.owner)
+    toy.apply_app(a_service_spec("vpn", replicas=1, image=image), cache)
+    assert list(warnings_of_unsaved(before, toy.state)) == expected
