@@ -10,6 +10,7 @@ from controlplane.api.look import Filter, Look
 from controlplane.state import environments as agreed
 from controlplane.state import externals
 from controlplane.state.records import SecretKey
+from controlplane.state.secrets import specs_to_return_to
 from controlplane.state.tables import State
 from orb.cluster import EnvironmentView, FileView
 from orb.contents import FileKind
@@ -108,14 +109,16 @@ def _stored(state: State, wanted: Filter) -> Iterator[FileView]:
             )
 
 
-def _users_of_stored(state: State, wanted: Filter) -> dict[SecretKey, list[str]]:
-    """The services that use each requested stored secret, from one pass over the apps."""
-    found: dict[SecretKey, list[str]] = {}
-    for key, spec in _specs(state, Filter(environment=wanted.environment)):
-        for name in dict.fromkeys(one.stored_name for one in spec.secrets if one.external):
-            if wanted.name in {"", name}:
-                names = (f"{key.app}.{service}" for service in externals.users(spec, name))
-                found.setdefault((key.environment, name), []).extend(names)
+def _users_of_stored(state: State, wanted: Filter) -> dict[SecretKey, dict[str, None]]:
+    """The services that use each requested stored secret, or would after a rollback; from one pass
+    over the apps."""
+    found: dict[SecretKey, dict[str, None]] = {}
+    for key, current in _specs(state, Filter(environment=wanted.environment)):
+        for spec in (current, *specs_to_return_to(state, key)):
+            for name in dict.fromkeys(one.stored_name for one in spec.secrets if one.external):
+                if wanted.name in {"", name}:
+                    names = (f"{key.app}.{service}" for service in externals.users(spec, name))
+                    found.setdefault((key.environment, name), {}).update(dict.fromkeys(names))
     return found
 
 

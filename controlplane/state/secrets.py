@@ -90,15 +90,21 @@ def _users_to_return_to(state: State, key: SecretKey) -> Iterator[tuple[AppKey, 
     rollback."""
     for app in state.apps.values():
         if app.key.environment == key[0]:
-            good = last_done(state, app.key, app.release)
-            is_done = state.releases[app.key][app.release].status is ReleaseStatus.DONE
-            if good is not None and not is_done:
-                yield app.key, good.spec
-            for name in () if is_done else state.services_of_app.get(app.key, ()):
-                left = release_before_rollback(state, state.services[ServiceKey(*app.key, name)])
-                if left is not None:
-                    its = tuple(one for one in left.spec.services if one.name == name)
-                    yield app.key, replace(left.spec, services=its)
+            yield from ((app.key, spec) for spec in specs_to_return_to(state, app.key))
+
+
+def specs_to_return_to(state: State, app: AppKey) -> Iterator[AppSpec]:
+    """What the app would run again if its current release fails; nothing once that is done."""
+    number = state.apps[app].release
+    if state.releases[app][number].status is ReleaseStatus.DONE:
+        return
+    if (good := last_done(state, app, number)) is not None:
+        yield good.spec
+    for name in state.services_of_app.get(app, ()):
+        left = release_before_rollback(state, state.services[ServiceKey(*app, name)])
+        if left is not None:
+            its = tuple(one for one in left.spec.services if one.name == name)
+            yield replace(left.spec, services=its)
 
 
 def _forget_in_history(state: State, key: SecretKey) -> None:

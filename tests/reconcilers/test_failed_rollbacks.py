@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from controlplane.api.environments import secrets
 from controlplane.api.look import Filter
 from controlplane.api.rollouts import under_way
 from controlplane.state.apply import apply
@@ -149,6 +150,7 @@ def test_its_stored_secret_stays_until_the_rollback_is_done() -> None:
     removal = RemoveSecret(environment="default", name="pass")
     answer = apply(toy.state, Entry(command=removal, now=toy.now, author="a"), toy.state.index + 1)
     assert answer == Refused("pass is used by shop.web")
+    assert [one.users for one in secrets(a_look(toy.state), Filter())] == [("shop.web",)]
     behave(toy, former=None, crashes=True)
     toy.do(SteerRollout(app=SHOP, wish=Steering.RESUME))
     toy.run(120, 2_000)
