@@ -592,6 +592,14 @@ def test_a_renamed_node_continues_with_a_restored_volume(tmp_path: Path) -> None
     assert used_name(volumes) == folder.name
 
 
+@pytest.mark.parametrize("node", ["old", "n1"])
+def test_it_also_does_if_the_folder_is_empty(tmp_path: Path, node: str) -> None:
+    volumes, folder = restored(tmp_path, replace(OWNER, node="old"))
+    (folder / "rows").unlink()
+    folder.rename(folder.with_name(replace(OWNER, node=node).volume("default", "shop", "data")))
+    assert used_name(volumes) == folder.name
+
+
 def test_it_waits_if_the_outdated_folder_has_got_the_new_name(tmp_path: Path) -> None:
     volumes, folder = restored(tmp_path, replace(OWNER, node="old"))
     new = folder.rename(folder.with_name(OWNER.volume("default", "shop", "data")))

@@ -13,7 +13,13 @@ from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.body import ENDS_KEPT, LABEL_OWNER, Owner
 from agent.runtime.containers.outdated_folders import replaces, two_copies
 from agent.runtime.containers.volume_folders import has_folder, look_at
-from agent.runtime.containers.volume_places import SHARED, Volume, has_files, is_folder_of_ours
+from agent.runtime.containers.volume_places import (
+    SHARED,
+    Volume,
+    has_files,
+    has_own_data,
+    is_folder_of_ours,
+)
 
 _Inspect = Callable[[str], Awaitable[Volume | None]]
 
@@ -39,8 +45,7 @@ class FormerNames:
             return self.names[0]
         if await replaces(found, self.root / self.name):  # it was renamed with the others
             raise RuntimeFailure(two_copies(found, self.root / self.name), temporary=True)
-        is_newer = await replaces(found, self.root / self.names[0])
-        return self.names[0] if is_newer and not await self._has_folder(self.name) else self.name
+        return self.names[0] if await has_own_data(found) else self.name
 
     async def check_moved(self, found: Volume | None) -> None:
         """Raise RuntimeFailure if the data is in a folder with a former name. The engine may have

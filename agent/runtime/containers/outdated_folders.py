@@ -13,7 +13,7 @@ from agent.runtime.containers.volume_folders import look_at
 from agent.runtime.containers.volume_places import (
     Volume,
     has_files,
-    hides,
+    has_own_data,
     is_stored_by_engine,
     left_behind,
 )
@@ -22,9 +22,8 @@ from agent.runtime.containers.volume_places import (
 async def replaces(volume: Volume, folder: Path) -> bool:
     """Whether the engine has data of its own for the volume, and so has *folder*. Raises
     RuntimeFailure."""
-    if not is_stored_by_engine(volume) or not await look_at(folder, has_files, folder):
-        return False
-    return not await hides(volume, folder)
+    has_copy = is_stored_by_engine(volume) and await look_at(folder, has_files, folder)
+    return has_copy and await has_own_data(volume)
 
 
 def two_copies(volume: Volume, folder: Path) -> str:

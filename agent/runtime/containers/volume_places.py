@@ -130,6 +130,14 @@ async def hides(volume: Volume, folder: Path) -> bool:
     )
 
 
+async def has_own_data(volume: Volume) -> bool:
+    """Whether the engine stores the volume itself, and it is not empty. Raises RuntimeFailure."""
+    if not is_stored_by_engine(volume):
+        return False
+    own = Path(volume["Mountpoint"])
+    return not await look_at(own, _is_empty, own)
+
+
 async def remove_empty(engine: Engine, name: str, folder: Path) -> None:
     """Remove a volume that hides the data in *folder*. Raises RuntimeFailure."""
     api = await engine.connect()
