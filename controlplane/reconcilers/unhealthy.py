@@ -49,7 +49,7 @@ def to_end(
     state: State, service: Service, failing: Mapping[TaskId, Millis], now: Millis
 ) -> Iterator[Task]:
     """The tasks of a service that should stop. *failing* has the times of their failures."""
-    wanted = [task for task in _tasks(state, service.key) if task.wanted]
+    wanted = _wanted(state, service)
     given_up = [
         task
         for task in wanted
@@ -84,6 +84,14 @@ def to_end(
     began = min(since, proven[0].unready_since or since)  # a new leader hears of it only later
     if is_due and not _has_lost_a_replica(state, service, began, now):
         yield from () if down_dependencies(state, service) else proven[:1]
+
+
+def _wanted(state: State, service: Service) -> list[Task]:
+    """Without the tasks that wait for room beside another one of their replica: they test
+    nothing."""
+    wanted = [task for task in _tasks(state, service.key) if task.wanted]
+    with_node = {task.replica for task in wanted if task.node}
+    return [task for task in wanted if task.node or task.replica not in with_node]
 
 
 def lacks_room(state: State, task: Task) -> bool:

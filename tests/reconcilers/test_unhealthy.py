@@ -457,3 +457,11 @@ def test_it_has_that_time_whichever_way_the_clock_jumps(jump_ms: int) -> None:
         clock.freeze(seconds)
         seen.append(unhealthy.look(unhealthy.read(clock)))
     assert seen == [[], ["n1"]]
+
+
+@pytest.mark.parametrize("replicas", [1, 2])
+def test_an_update_that_waits_for_room_delays_no_replacement(replicas: int) -> None:
+    waiting = a_task(9, "web/1", created_at=LATER)
+    numbers = range(1, replicas + 1)
+    state = a_state(a_web(replicas), *map(was_ready, numbers), waiting)
+    assert ended(state, *numbers) == [1]
