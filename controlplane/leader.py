@@ -22,6 +22,7 @@ from controlplane.routing.baselines import Baselines
 from controlplane.routing.outages import Outages
 from controlplane.routing.step_counts import StepCounts
 from controlplane.routing.traffic import Slice, Waiting, Window
+from controlplane.routing.unheard_tasks import UnheardTasks
 from controlplane.state.commands import Single
 from controlplane.state.tables import SpecKey, State
 from controlplane.state.view import Gain, Measured, View
@@ -83,6 +84,7 @@ class Leader:
         self._window = Window()
         self._steps = StepCounts(state)
         self._baselines = Baselines(state)
+        self._unheard = UnheardTasks(state)
         self._outages = Outages()
         self._workloads = Workloads()
         self._asked = Waiting()
@@ -120,6 +122,7 @@ class Leader:
             data_waited_at=self._data_waited_at,
             traffic=self._measured(),
             step_traffic=self._steps.sums(),
+            left_out_at=self._unheard.left_out_at,
             baselines=self._baselines.known,
             used=self._window.used,
             outages=self._outages.known(self._clock.now()),
@@ -146,8 +149,10 @@ class Leader:
         self, traffic: Sequence[Traffic], now: Millis, node: NodeName = NodeName("")
     ) -> None:
         """Record what the proxy of a node has counted since its last report."""
-        self._window.add(traffic, now)
-        self._steps.add(traffic, now)
+        since = self._leadership.watching_since if self._leadership else now
+        judged = self._unheard.without(traffic, self._heard.at, since, now)
+        self._window.add(judged, now)
+        self._steps.add(judged, now)
         self._outages.add(traffic, now)
         self._workloads.counted(node, traffic, now)
         self.totals.add(traffic)

@@ -170,7 +170,9 @@ def _seen_at(survey: Survey, spec: RolloutSpec | None, watch_ms: int) -> int:
     """When this leader has seen enough itself: the time to watch may have passed without a leader.
     A gate needs counts; else it is enough that each node has reported or is suspect."""
     if spec is not None and _has_gate(spec):
-        return survey.view.watching_since + min(watch_ms, WINDOW_MS)
+        view = survey.view
+        left_out_at = view.left_out_at if view.left_out_at <= survey.now else 0  # clock set back
+        return max(view.watching_since, left_out_at) + min(watch_ms, WINDOW_MS)
     return informed_at(survey, watch_ms)
 
 

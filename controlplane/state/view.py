@@ -139,6 +139,8 @@ class View:
     """The request counts by service and revision; unmeasured revisions are missing."""
     step_traffic: Mapping[SpecKey, Measured] = field(default_factory=dict)
     """The same since the current step of a rollout was reached, as far as this server has led."""
+    left_out_at: Millis = Millis(0)
+    """When counts were last left out of these two, because a node had not reported yet."""
     baselines: Mapping[ServiceKey, Measured] = field(default_factory=dict)
     """The last minute in which the good version had a share, if gRPC calls expired in it."""
     used: Collection[SpecKey] = ()
