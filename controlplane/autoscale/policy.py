@@ -48,6 +48,9 @@ class Situation:
     """The time from the decision to add a replica until it serves."""
     absent: tuple[int, ...] = ()
     """The numbers of the replicas that cannot run, in order. They take no load."""
+    down: tuple[int, ...] = ()
+    """The numbers of those that do not serve now and that no other could replace. Others stay for
+    them, but none is added."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -69,7 +72,9 @@ def decide(demands: Sequence[Demand], situation: Situation) -> Decision | None:
     now = situation.replicas
     more = _grown(demands, replace(situation, replicas=now - len(situation.absent)))
     wish = more or _shrunk(demands, situation)
-    wanted = now if wish is None else _with_absent(wish.replicas, situation.absent)
+    idle = situation.absent if more else sorted({*situation.absent, *situation.down})
+    fewest = min(1, situation.least)
+    wanted = now if wish is None else _with_absent(max(fewest, wish.replicas), idle)
     wanted = wanted if more else min(wanted, now)
     bounded = min(situation.most, max(situation.least, wanted))
     if bounded == now:

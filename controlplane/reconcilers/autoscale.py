@@ -14,6 +14,7 @@ from controlplane.state.homes import absent_numbers
 from controlplane.state.scaling import FEWER_THAN_MIN_RULES, followers_of, objection, why_one_stays
 from controlplane.state.tables import Release, Service, State
 from orb.autoscale import Autoscale
+from orb.ids import ReplicaKey
 from orb.lifecycle import ReleaseStatus
 from orb.spec import REPLICAS_MAX
 
@@ -117,7 +118,16 @@ def _situation(
         down_after_s=autoscale.down_after_ms / 1000,
         start_s=workload.start_s,
         absent=absent_numbers(survey.state, service),
+        down=_down(survey, service) if service.is_stateful else (),
     )
+
+
+def _down(survey: Survey, service: Service) -> tuple[int, ...]:
+    """The numbers of the replicas that do not serve. The highest numbers go first, and one with
+    data does not stay until the others are ready."""
+    keys = (ReplicaKey(*service.key, number + 1) for number in range(service.spec.replicas))
+    tasks = ((key.number, survey.state.tasks_in(key)) for key in keys)
+    return tuple(n for n, own in tasks if not any(t.wanted and survey.is_proven(t) for t in own))
 
 
 def _useful(autoscale: Autoscale, workload: Workload, replicas: int) -> int:
