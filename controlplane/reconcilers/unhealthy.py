@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from controlplane.reconcilers.replica_tasks import repeats_work
+from controlplane.scheduler.data_nodes import home_of_group
 from controlplane.state.finishing import is_meant_to_end
 from controlplane.state.former_revisions import earlier_spec, last_done
 from controlplane.state.homes import has_local_data
@@ -19,6 +20,7 @@ from controlplane.state.last_tasks import (
     gets_no_next_task,
     has_completed_work,
     has_succeeded,
+    runs_once,
 )
 from controlplane.state.lost_work import is_awaited
 from controlplane.state.tables import (
@@ -31,7 +33,7 @@ from controlplane.state.tables import (
 )
 from orb.data_folders import database_mounts, keeps_changes_in_memory
 from orb.ids import Millis, ServiceKey, TaskId
-from orb.lifecycle import NodeStatus, ReleaseStatus, TaskState
+from orb.lifecycle import Availability, NodeStatus, ReleaseStatus, TaskState
 from orb.spec import Condition, Healthcheck, MountKind, RestartCondition, TaskSpec
 
 TRIAL_MS: Final = Millis(5 * 60_000)
@@ -60,7 +62,8 @@ def to_end(
     new = [task for task in given_up if is_unproven(state, service, task)]
     yield from new
     old = [task for task in given_up if task not in new]
-    replaceable = (task for task in old if not has_unsaved_data(state, service, task))
+    saved = (task for task in old if not has_unsaved_data(state, service, task))
+    replaceable = (task for task in saved if not _cannot_leave(state, service, task))
     proven = sorted(
         (task for task in replaceable if _would_be_replaced(state, service, task)),
         key=lambda task: (failing[task.id], task.id),
@@ -87,11 +90,14 @@ def to_end(
 
 
 def _wanted(state: State, service: Service) -> list[Task]:
-    """Without the tasks that wait for room beside another one of their replica: they test
-    nothing."""
-    wanted = [task for task in _tasks(state, service.key) if task.wanted]
-    with_node = {task.replica for task in wanted if task.node}
-    return [task for task in wanted if task.node or task.replica not in with_node]
+    """Without the tasks that wait for room and replace no failed one: they test nothing."""
+    wanted = (task for task in _tasks(state, service.key) if task.wanted)
+    return [task for task in wanted if task.node or _follows_failure(state, task)]
+
+
+def _follows_failure(state: State, task: Task) -> bool:
+    with_node = [one for one in state.tasks_in(task.replica) if one.node]
+    return bool(with_node) and ended_by_itself(with_node[-1])
 
 
 def lacks_room(state: State, task: Task) -> bool:
@@ -128,7 +134,29 @@ def is_unproven(state: State, service: Service, task: Task) -> bool:
     release = None if app is None else state.releases[app.key].get(app.release)
     if release is None or release.status is ReleaseStatus.DONE:
         return False
+    # A release that is held may last for days, and no release is worth the changes of a Redis.
+    is_held = release.status is not ReleaseStatus.ROLLING
+    if _has_lasted(service, task) and (is_held or has_unsaved_data(state, service, task)):
+        return False
     return task.revision == service.revision == release.number
+
+
+def _has_lasted(service: Service, task: Task) -> bool:
+    """Whether the task had served for `monitor` before it failed."""
+    if task.served_since is None or task.unready_since is None:
+        return False
+    return task.unready_since - task.served_since >= service.spec.update.monitor_ms
+
+
+def _cannot_leave(state: State, service: Service, task: Task) -> bool:
+    """Whether a drain has not been able to move the task. Its node would take no next one."""
+    node = None if task.node is None else state.nodes.get(task.node)
+    if node is None or node.availability is not Availability.DRAINING:
+        return False
+    if any(one.wanted and one.node is None for one in state.tasks_in(task.replica)):
+        return True
+    is_free = home_of_group(state, task.replica) is None and not runs_once(service.spec)
+    return service.stops_first and is_free
 
 
 def _would_be_replaced(state: State, service: Service, task: Task) -> bool:
@@ -242,7 +270,7 @@ def _can_be_rolled_back(state: State, service: Service, task: Task) -> bool:
 def fail_together(state: State, service: Service) -> bool:
     """Whether all replicas were healthy once but fail now, and some still run. A service with one
     replica only counts if something that it needs is down."""
-    wanted = [task for task in _tasks(state, service.key) if task.wanted]
+    wanted = _wanted(state, service)
     running = [task for task in wanted if task.state is TaskState.RUNNING]
     had = [task for task in running if task.served_since is not None and _has_engine(state, task)]
     if not had or any(task.ready or is_unproven(state, service, task) for task in running):
@@ -297,6 +325,8 @@ def _has_no_healthy(state: State, key: ServiceKey) -> bool:
     service = state.services.get(key)
     if service is None or service.spec.is_job:
         return False
+    if service.spec.autoscale is not None and not service.spec.replicas:
+        return False  # a request would wake it
     lasts = (task for one in state.replicas_in(key) for task in state.tasks_in(one.key)[-1:])
     if any(has_succeeded(task) and is_meant_to_end(service.spec, task) for task in lasts):
         return False
