@@ -71,10 +71,9 @@ def costs_too_much(state: State, task: Task, victims: Sequence[Victim]) -> bool:
 
 
 def _is_second(state: State, task: Task) -> bool:
-    """Whether the task only needs room beside the one that it updates, and that one has served."""
-    old = (one for one in state.tasks_in(task.replica) if one.revision != task.revision)
-    served = (one for one in old if one.wanted and (one.ready or one.served_since is not None))
-    nodes = (state.nodes.get(one.node) for one in served if one.node)
+    """Whether the task only needs room beside another version of its replica."""
+    others = (one for one in state.tasks_in(task.replica) if one.revision != task.revision)
+    nodes = (state.nodes.get(one.node) for one in others if one.wanted and one.node)
     return any(node and _keeps_its_tasks(node) for node in nodes)
 
 

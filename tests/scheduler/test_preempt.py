@@ -423,12 +423,11 @@ def test_a_task_that_was_to_stand_better_gets_room_once_its_replica_has_no_other
     assert decide_and_apply(state) == ([], [1])
 
 
-def updating(db, *more, is_ready=True, served_since=None, specs=(), **of_node):
+def updating(db, *more, is_ready=True, specs=(), **of_node):
     """A full node with *db*, and a task of `blog.high` whose successor needs room."""
     high = replace(a_kind("high", 1, HIGH), revision=2)
     high = replace(high, key=high.key._replace(app="blog"))
     old = replace(a_task(2, "high/1", node="n2", priority=HIGH), ready=is_ready)
-    old = replace(old, served_since=served_since)
     tasks = (old, a_task(3, "high/1", priority=HIGH, revision=2))
     return a_state_with(
         a_node("n1", cpus=1),
@@ -456,8 +455,7 @@ DB = a_service_spec("db", replicas=1, needs=STATELESS.task.reservations, mounts=
         (replace(STATELESS, task=replace(STATELESS.task, placement=PINNED)), {}, []),
         (DB, {"status": NodeStatus.SUSPECT}, [1]),
         (replace(DB, priority=LOW), {}, [1]),
-        (DB, {"is_ready": False}, [1]),
-        (DB, {"is_ready": False, "served_since": 1}, []),
+        (DB, {"is_ready": False}, []),
         (DB, {"availability": Availability.DRAINING}, [1]),
         (STATELESS, {}, [1]),
     ],
@@ -473,11 +471,12 @@ def test_a_first_task_of_the_same_size_still_displaces():
     assert decide_and_apply(state) == ([], [1])
 
 
-def test_so_does_the_repair_of_another_replica():
+def test_so_does_the_update_of_another_replica_whose_node_is_silent():
     pay = replace(a_kind("pay", 1, HIGH), revision=2)
     pay = replace(pay, key=pay.key._replace(app="pay"))
     old = replace(a_task(4, "pay/1", node="n3", priority=HIGH), ready=False)
     tasks = (old, a_task(5, "pay/1", priority=HIGH, revision=2))
     moved = (replace(one, replica=one.replica._replace(app="pay")) for one in tasks)
-    state = updating(DB, a_node("n3", cpus=1), pay, *moved, specs={(pay.key, 1): pay.spec.task})
+    silent = a_node("n3", cpus=1, status=NodeStatus.SUSPECT)
+    state = updating(DB, silent, pay, *moved, specs={(pay.key, 1): pay.spec.task})
     assert decide_and_apply(state) == ([], [1])
