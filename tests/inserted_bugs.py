@@ -36,6 +36,7 @@ DEAD_AGENTS = "tests/simulation/test_dead_agents.py"
 FULL_NODES = "tests/reconcilers/test_full_nodes.py"
 BAD_CANARIES = "tests/reconcilers/test_bad_canaries.py"
 ONE_VIEW = "tests/reconcilers/test_same_pass.py"
+HUNG_TASKS = "tests/reconcilers/test_hung_tasks.py"
 TOOLS = "tests/properties/test_tools_of_profiles.py"
 BUGS = (
     Bug(
@@ -345,6 +346,41 @@ BUGS = (
         "yield from (one.replica for task in place.wanted",
         "yield from (one.replica for task in place.wanted[:0]",
         f"{ONE_VIEW} -k no_command",
+    ),
+    Bug(
+        "redis-ends-in-held-release",
+        "controlplane/reconcilers/unhealthy.py",
+        "if _has_lasted(service, task) and (",
+        "if False and (",
+        HUNG_TASKS,
+    ),
+    Bug(
+        "waiting-task-delays-repair",
+        "controlplane/reconcilers/unhealthy.py",
+        "if task.node or _follows_failure(state, task)]",
+        "]",
+        HUNG_TASKS,
+    ),
+    Bug(
+        "drained-task-ends",
+        "controlplane/reconcilers/unhealthy.py",
+        "if not _cannot_leave(state, service, task))",
+        ")",
+        HUNG_TASKS,
+    ),
+    Bug(
+        "crashes-displace-database",
+        "controlplane/scheduler/preempt.py",
+        " or _may_return(state, task)",
+        "",
+        HUNG_TASKS,
+    ),
+    Bug(
+        "restart-displaces-database",
+        "controlplane/scheduler/preempt.py",
+        "if one.wanted and one.node)",
+        "if one.wanted and one.ready)",
+        HUNG_TASKS,
     ),
 )
 
