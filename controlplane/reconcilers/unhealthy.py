@@ -9,8 +9,10 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
-from controlplane.reconcilers.replica_tasks import repeats_work
-from controlplane.scheduler.data_nodes import home_of_group
+from controlplane.reconcilers.fitting import why_it_fits_nowhere
+from controlplane.reconcilers.replica_tasks import place_of, repeats_work
+from controlplane.reconcilers.survey import look
+from controlplane.state import colocation
 from controlplane.state.finishing import is_meant_to_end
 from controlplane.state.former_revisions import earlier_spec, last_done
 from controlplane.state.homes import has_local_data
@@ -20,9 +22,9 @@ from controlplane.state.last_tasks import (
     gets_no_next_task,
     has_completed_work,
     has_succeeded,
-    runs_once,
 )
 from controlplane.state.lost_work import is_awaited
+from controlplane.state.shares import is_in_steps
 from controlplane.state.tables import (
     ATTEMPTS_COUNTED_MAX,
     ENDED_TASKS_PER_REPLICA_MAX,
@@ -31,6 +33,7 @@ from controlplane.state.tables import (
     State,
     Task,
 )
+from controlplane.state.view import View
 from orb.data_folders import database_mounts, keeps_changes_in_memory
 from orb.ids import Millis, ServiceKey, TaskId
 from orb.lifecycle import Availability, NodeStatus, ReleaseStatus, TaskState
@@ -63,7 +66,7 @@ def to_end(
     yield from new
     old = [task for task in given_up if task not in new]
     saved = (task for task in old if not has_unsaved_data(state, service, task))
-    replaceable = (task for task in saved if not _cannot_leave(state, service, task))
+    replaceable = (task for task in saved if not _cannot_leave(state, service, task, now))
     proven = sorted(
         (task for task in replaceable if _would_be_replaced(state, service, task)),
         key=lambda task: (failing[task.id], task.id),
@@ -134,9 +137,10 @@ def is_unproven(state: State, service: Service, task: Task) -> bool:
     release = None if app is None else state.releases[app.key].get(app.release)
     if release is None or release.status is ReleaseStatus.DONE:
         return False
-    # A release that is held may last for days, and no release is worth the changes of a Redis.
+    # A release may be held, or wait for other services, for days. Steps still watch a Redis.
     is_held = release.status is not ReleaseStatus.ROLLING
-    if _has_lasted(service, task) and (is_held or has_unsaved_data(state, service, task)):
+    is_spared = has_unsaved_data(state, service, task) and not is_in_steps(service)
+    if _has_lasted(service, task) and (is_held or is_spared):
         return False
     return task.revision == service.revision == release.number
 
@@ -148,15 +152,15 @@ def _has_lasted(service: Service, task: Task) -> bool:
     return task.unready_since - task.served_since >= service.spec.update.monitor_ms
 
 
-def _cannot_leave(state: State, service: Service, task: Task) -> bool:
-    """Whether a drain has not been able to move the task. Its node would take no next one."""
+def _cannot_leave(state: State, service: Service, task: Task, now: Millis) -> bool:
+    """Whether its node is being drained, and no node would take the next task."""
     node = None if task.node is None else state.nodes.get(task.node)
     if node is None or node.availability is not Availability.DRAINING:
         return False
-    if any(one.wanted and one.node is None for one in state.tasks_in(task.replica)):
-        return True
-    is_free = home_of_group(state, task.replica) is None and not runs_once(service.spec)
-    return service.stops_first and is_free
+    survey, place = look(View(state=state), now), place_of(state, service, task.replica)
+    if place is None or survey.data_home(task.replica) or colocation.leaders_of(state, task):
+        return False
+    return bool(why_it_fits_nowhere(survey, place, task.revision))
 
 
 def _would_be_replaced(state: State, service: Service, task: Task) -> bool:

@@ -5,13 +5,14 @@ from dataclasses import replace
 import pytest
 
 from controlplane.reconcilers.unhealthy import fail_together, likely_causes
+from controlplane.state.commands import ReportTasks
 from orb.autoscale import Autoscale
 from orb.lifecycle import Availability, Desired, ReleaseStatus, TaskState
-from orb.spec import Dependency, UpdateConfig, UpdateOrder
-from tests.factories import NOW, a_service, a_service_spec, a_task, a_volume
+from orb.spec import Dependency
+from orb.work import Report
+from tests.factories import NOW, a_node, a_service, a_service_spec, a_task, a_volume
+from tests.reconcilers.test_steps import CANARY, a_toy
 from tests.reconcilers.test_unhealthy import LATER, a_state, a_web, ended, was_ready
-
-STOP_FIRST = UpdateConfig(order=UpdateOrder.STOP_FIRST)
 
 
 def in_release(status, *records):
@@ -41,18 +42,22 @@ def test_in_a_held_release_replicas_that_have_lasted_do_not_all_stop(status, exp
     assert ended(in_release(status, *map(served, (1, 2, 3))), 1, 2, 3) == expected
 
 
-@pytest.mark.parametrize(
-    ("changes", "waiting", "expected"),
-    [
-        ({}, [a_task(9, "web/1")], []),
-        ({"update": STOP_FIRST}, [], []),
-        ({}, [], [1]),
-    ],
-)
-def test_a_task_that_a_drain_cannot_move_runs_on(changes, waiting, expected):
-    state = a_state(a_service(spec=a_service_spec(replicas=1, **changes)), was_ready(1), *waiting)
+@pytest.mark.parametrize(("others", "expected"), [([], []), ([a_node("n2")], [1])])
+def test_a_task_that_a_drain_cannot_move_runs_on(others, expected):
+    state = a_state(a_web(1), was_ready(1), *others)
     state.nodes["n1"] = replace(state.nodes["n1"], availability=Availability.DRAINING)
     assert ended(state, 1) == expected
+
+
+def test_a_redis_is_ended_while_its_steps_watch_it():
+    spec = a_service_spec(replicas=2, image="redis:1", mounts=(a_volume(),))
+    toy = a_toy(replace(spec, rollout=replace(CANARY, bake_ms=600_000)))
+    task = replace(spec.task, container=replace(spec.task.container, image="redis:2"))
+    toy.apply_app(replace(spec, task=task, rollout=replace(CANARY, bake_ms=600_000)))
+    toy.run(120, 2_000)
+    (new,) = (one for one in toy.state.tasks.values() if one.revision == 2)
+    toy.do(ReportTasks(node=new.node, reports=(Report(task=new.id, state=TaskState.RUNNING),)))
+    assert ended(toy.state, new.id, since=toy.now, now=toy.now) == [new.id]
 
 
 def test_a_database_on_a_drained_node_is_replaced_there():
