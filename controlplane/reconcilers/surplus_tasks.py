@@ -5,7 +5,9 @@ from dataclasses import replace
 from itertools import chain
 from typing import Final
 
+from controlplane.reconcilers.fitting import why_it_fits_nowhere
 from controlplane.reconcilers.moving_sidecars import stays_behind
+from controlplane.reconcilers.overtaken_tasks import is_first_start, is_older, overtaken
 from controlplane.reconcilers.replica_tasks import Place, place_of, stopped, stops_first
 from controlplane.reconcilers.returning import has_failed_canary, is_withdrawn
 from controlplane.reconcilers.sidecar_versions import keeping_leaders_down
@@ -106,7 +108,7 @@ def surplus_tasks(survey: Survey, place: Place) -> Iterator[tuple[Task, str]]:
     revision = place.service.revision
     new = tuple(task for task in place.wanted if task.revision == revision)
     stays = survey.retained_revision(place.service)
-    late = [task for task in _overtaken(survey, place) if task.revision != stays]
+    late = [task for task in overtaken(survey, place) if task.revision != stays]
     old = tuple(task for task in place.wanted if task.revision != revision and task not in late)
     yield from ((task, f"update to release {revision}") for task in late)
     yield from _worse_than_best(survey, replace(place, wanted=new))
@@ -209,20 +211,27 @@ def _outdated(survey: Survey, place: Place) -> Iterator[Task]:
     service that they join; and overtaken ones."""
     service, stays = place.service, survey.retained_revision(place.service) is not None
     has_newest = place.count(service.revision)
-    late = [*_overtaken(survey, place), *keeping_leaders_down(survey, place)]
+    late = [*overtaken(survey, place), *keeping_leaders_down(survey, place)]
+    late += _in_the_way(survey, place)
     for task in place.wanted:
         is_waiting = has_newest and task.node is None and task.revision != service.revision
-        if task in late or (is_waiting and (_is_older(place, task) or not stays)):
+        if task in late or (is_waiting and (is_older(place, task) or not stays)):
             yield task
 
 
-def _overtaken(survey: Survey, place: Place) -> list[Task]:
-    """Tasks of older revisions whose first start is still ahead. They might get the same unnamed
-    volumes as the new one."""
-    if survey.is_held(place.service):
+def _in_the_way(survey: Survey, place: Place) -> list[Task]:
+    """Older tasks of a server that have had their time and never served, if the newest one waits
+    for their room. Without a health check that ends them, a repair would wait for ever."""
+    service = place.service
+    new = [task for task in place.wanted if task.revision == service.revision]
+    old = [task for task in place.wanted if task not in new]
+    is_server = not service.spec.is_job and bool(service.spec.task.ports or service.spec.ingress)
+    if not (is_server and new) or any(task.served_since is not None for task in old):
         return []
-    starting = (task for task in place.wanted if task.state < TaskState.RUNNING)
-    return [task for task in starting if _is_older(place, task) and _is_first_start(survey, task)]
+    if any(task.node or survey.now - task.since < PLACED_MS for task in new):
+        return []
+    is_hopeless = all(task.node and _has_had_its_time(survey, task) for task in old)
+    return old if is_hopeless and not why_it_fits_nowhere(survey, place, service.revision) else []
 
 
 def overtaken_by_update(survey: Survey, place: Place) -> Iterator[Task]:
@@ -233,25 +242,9 @@ def overtaken_by_update(survey: Survey, place: Place) -> Iterator[Task]:
         return
     for task in place.wanted:
         is_starting = task.node is not None and task.state < TaskState.RUNNING
-        is_first = is_starting and task.created_at < service.since and _is_first_start(survey, task)
+        is_first = is_starting and task.created_at < service.since and is_first_start(survey, task)
         if is_first and not is_joined(survey, task) and not stays_behind(survey, task):
             yield task
-
-
-def _is_older(place: Place, task: Task) -> bool:
-    """Whether a task of an older revision was created before the release and its tasks. The order
-    of creation counts, because leaders' clocks may differ."""
-    service = place.service
-    newest = [each.id for each in place.wanted if each.revision == service.revision]
-    is_before = bool(newest) and task.id < min(newest) and task.created_at < service.since
-    return is_before and task.revision != service.revision
-
-
-def _is_first_start(survey: Survey, task: Task) -> bool:
-    """Whether the replica has never served with the revision of a task. A container that failed in
-    its start has not told its unnamed volumes."""
-    others = (each for each in survey.state.tasks_in(task.replica) if each.id != task.id)
-    return all(each.revision != task.revision or each.served_since is None for each in others)
 
 
 def _has_had_its_time(survey: Survey, task: Task) -> bool:
