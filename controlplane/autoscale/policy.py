@@ -49,8 +49,8 @@ class Situation:
     absent: tuple[int, ...] = ()
     """The numbers of the replicas that cannot run, in order. They take no load."""
     down: tuple[int, ...] = ()
-    """The numbers of those that do not serve now and that no other could replace. Others stay for
-    them, but none is added."""
+    """The numbers of those that do not serve now, in order. Others stay for them, but none is
+    added."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -72,13 +72,14 @@ def decide(demands: Sequence[Demand], situation: Situation) -> Decision | None:
     now = situation.replicas
     more = _grown(demands, replace(situation, replicas=now - len(situation.absent)))
     wish = more or _shrunk(demands, situation)
-    idle = situation.absent if more else sorted({*situation.absent, *situation.down})
-    fewest = min(1, situation.least)
-    wanted = now if wish is None else _with_absent(max(fewest, wish.replicas), idle)
-    wanted = wanted if more else min(wanted, now)
+    wanted = now if wish is None else _with_absent(wish.replicas, situation.absent)
+    if wish is not None and not more:
+        needed = max(wish.replicas, min(1, situation.least))
+        serving = min(needed, now - len(situation.down))
+        wanted = min(now, max(wanted, _with_absent(serving, situation.down)))
     bounded = min(situation.most, max(situation.least, wanted))
-    if bounded == now:
-        return None
+    if bounded == now or 0 < bounded < min(now, _with_absent(1, situation.down)):
+        return None  # not even a limit removes the last replica that serves
     return Decision(replicas=bounded) if wish is None else replace(wish, replicas=bounded)
 
 

@@ -8,6 +8,7 @@ from controlplane.autoscale.policy import Demand, Situation, decide
 from controlplane.autoscale.targets import cpu_target, memory_target
 from controlplane.reconcilers.recovery_wait import most_after_recovery
 from controlplane.reconcilers.survey import Survey
+from controlplane.state import colocation
 from controlplane.state.choices import CALLED, IDLE, ChooseReplicas
 from controlplane.state.former_revisions import last_done
 from controlplane.state.homes import absent_numbers
@@ -44,8 +45,7 @@ def _choices(survey: Survey) -> Iterator[ChooseReplicas]:
         elif not situation.least and not is_called and _is_idle(workload, situation):
             yield ChooseReplicas(service=key, old=situation.replicas, new=0, metric=IDLE)
         else:
-            useful = workload.useful if survey.state.rules >= FEWER_THAN_MIN_RULES else None
-            yield from _by_load(service, service.spec.autoscale, workload, situation, useful)
+            yield from _by_load(survey, service, service.spec.autoscale, workload, situation)
 
 
 def _is_idle(workload: Workload, situation: Situation) -> bool:
@@ -55,14 +55,18 @@ def _is_idle(workload: Workload, situation: Situation) -> bool:
 
 
 def _by_load(
+    survey: Survey,
     service: Service,
     autoscale: Autoscale,
     workload: Workload,
     situation: Situation,
-    useful: int | None,
 ) -> Iterator[ChooseReplicas]:
+    useful = workload.useful if survey.state.rules >= FEWER_THAN_MIN_RULES else None
     awake = replace(situation, least=max(1, situation.least))
-    decision = decide(_demands(service, autoscale, workload), awake)
+    demands = _demands(service, autoscale, workload)
+    decision = decide(demands, awake)
+    if decision is not None and decision.replicas < situation.replicas:
+        decision = decide(demands, replace(awake, down=_down(survey, service)))
     if decision is not None:
         amount, target = decision.amount, decision.target
         if decision.metric is Metric.LATENCY:  # for latency, the amount is a number of replicas
@@ -118,16 +122,28 @@ def _situation(
         down_after_s=autoscale.down_after_ms / 1000,
         start_s=workload.start_s,
         absent=absent_numbers(survey.state, service),
-        down=_down(survey, service) if service.is_stateful else (),
     )
 
 
 def _down(survey: Survey, service: Service) -> tuple[int, ...]:
-    """The numbers of the replicas that do not serve. The highest numbers go first, and one with
-    data does not stay until the others are ready."""
-    keys = (ReplicaKey(*service.key, number + 1) for number in range(service.spec.replicas))
-    tasks = ((key.number, survey.state.tasks_in(key)) for key in keys)
-    return tuple(n for n, own in tasks if not any(t.wanted and survey.is_proven(t) for t in own))
+    """The numbers of the replicas that do not serve, if others do. The highest numbers are removed
+    first, whatever their state. A sidecar counts if it serves beside one of them."""
+    keys = [ReplicaKey(*service.key, number + 1) for number in range(service.spec.replicas)]
+    members = {key: (key, *colocation.all_followers(survey.state, [key])) for key in keys}
+    serving = {one for each in members.values() for one in each if _serves(survey, one)}
+    names = {service.key.service, *(one.service for one in serving)}
+    down = tuple(
+        key.number
+        for key, each in members.items()
+        if any(one.service in names and one not in serving for one in each)
+    )
+    if len(down) == len(keys):
+        down = tuple(key.number for key in keys if key not in serving)
+    return () if len(down) == len(keys) else down
+
+
+def _serves(survey: Survey, key: ReplicaKey) -> bool:
+    return any(task.wanted and survey.is_proven(task) for task in survey.state.tasks_in(key))
 
 
 def _useful(autoscale: Autoscale, workload: Workload, replicas: int) -> int:

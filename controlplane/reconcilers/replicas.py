@@ -9,6 +9,7 @@ from controlplane.reconcilers.dependencies import is_opening, starts_no_tasks
 from controlplane.reconcilers.drain import is_awaited
 from controlplane.reconcilers.moving_databases import is_predecessor
 from controlplane.reconcilers.replica_tasks import Place, is_cut_off, is_over, place_of
+from controlplane.reconcilers.successor import Successor, tasks_of
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.tied_numbers import numbers_of_tied
 from controlplane.state.commands import CreateTasks, StopTasks
@@ -22,6 +23,8 @@ from orb.lifecycle import Availability, TaskState
 
 FINDS_ROOM_MS: Final = Millis(3_000)
 """A task that has waited for a node for this long may need the room of a surplus task."""
+TRIED_MAX: Final = 3
+"""Waiting tasks of a service for which that is checked: most have the same needs."""
 
 
 def replicas(survey: Survey) -> Iterator[CreateTasks | StopTasks]:
@@ -214,10 +217,24 @@ def _is_needed(survey: Survey, service: Service) -> bool:
     if not is_server and _ended_for_good(survey, service):
         return False  # one has completed or failed for good, so do not wait for the others
     wanted = [task for key in keys for task in survey.state.tasks_in(key) if task.wanted]
-    return not any(
-        survey.is_proven(task)
-        or (task.state is TaskState.NEW and survey.now - task.since > FINDS_ROOM_MS)
-        for task in wanted
+    if any(map(survey.is_proven, wanted)):
+        return False
+    waiting = (task for task in wanted if task.state is TaskState.NEW)
+    late = [task for task in waiting if survey.now - task.since > FINDS_ROOM_MS]
+    if late and service.key not in survey.needs_surplus_room:
+        survey.needs_surplus_room[service.key] = _would_fit(survey, service, late)
+    return not (late and survey.needs_surplus_room[service.key])
+
+
+def _would_fit(survey: Survey, service: Service, waiting: Sequence[Task]) -> bool:
+    """Whether one of these tasks gets a node once the surplus replicas of its app have stopped."""
+    app = service.key.owner
+    places = (one for key, its in survey.unsettled.items() if key.owner == app for one in its)
+    going = tasks_of([one for one in places if not survey.keeps(one.service, one.replica)])
+    return any(
+        not Successor(survey, place, task.revision, going).objection
+        for task in waiting[:TRIED_MAX]
+        if (place := place_of(survey.state, service, task.replica)) is not None
     )
 
 

@@ -25,6 +25,8 @@ class TaskSurvey:
     view: View
     now: Millis
     suitability: Suitability
+    needs_surplus_room: dict[ServiceKey, bool] = field(default_factory=dict)
+    """Caches for which services a waiting task would fit without the surplus ones."""
     _data_users: dict[AppKey, dict[str, dict[ServiceKey, None]]] = field(default_factory=dict)
     _data_homes: dict[ReplicaKey, NodeName | None] = field(default_factory=dict)
     _sidecar_folders: dict[ReplicaKey, NodeName | None] = field(default_factory=dict)

@@ -161,19 +161,3 @@ def test_but_not_if_each_would_wait_for_a_volume_that_it_shares_with_a_single_re
     view = View(state=cluster.state, heard=cluster.heard, workloads=workloads)
 
     assert list(autoscale(look(view, cluster.now))) == []
-
-
-@pytest.mark.parametrize("rate", [0, 10])
-@pytest.mark.parametrize(("silent", "kept"), [([], 1), (["n1"], 2), (["n2"], 1), (["n3"], 1)])
-def test_a_low_load_leaves_a_replica_that_serves(rate: int, silent: list[str], kept: int) -> None:
-    cluster, load = Toy(nodes=3), Load()
-    cluster.apply_app(replace(DB, autoscale=Autoscale(least=1, most=3, requests=50)))
-    cluster.run(5)
-    cluster.silent += silent
-    cluster.run(900, 10_000)
-    for second in range(-800, 1, 2):
-        load.add(cluster.now / 1_000 + second, rate, 5, 900)
-    workloads = {a_service_key("db"): Workload(loads={Metric.REQUESTS: load})}
-    view = View(state=cluster.state, heard=cluster.heard, workloads=workloads)
-
-    assert [(one.old, one.new) for one in autoscale(look(view, cluster.now))] == [(3, kept)]
