@@ -364,7 +364,7 @@ BUGS = (
     Bug(
         "drained-task-ends",
         "controlplane/reconcilers/unhealthy.py",
-        "if not _cannot_leave(state, service, task, now))",
+        "if not _cannot_leave(state, service, task))",
         ")",
         HUNG_TASKS,
     ),

@@ -9,10 +9,8 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
-from controlplane.reconcilers.fitting import why_it_fits_nowhere
-from controlplane.reconcilers.replica_tasks import place_of, repeats_work
-from controlplane.reconcilers.survey import look
-from controlplane.state import colocation
+from controlplane.reconcilers.replica_tasks import repeats_work
+from controlplane.scheduler.data_nodes import home_of_group
 from controlplane.state.finishing import is_meant_to_end
 from controlplane.state.former_revisions import earlier_spec, last_done
 from controlplane.state.homes import has_local_data
@@ -22,6 +20,7 @@ from controlplane.state.last_tasks import (
     gets_no_next_task,
     has_completed_work,
     has_succeeded,
+    runs_once,
 )
 from controlplane.state.lost_work import is_awaited
 from controlplane.state.shares import is_in_steps
@@ -33,7 +32,6 @@ from controlplane.state.tables import (
     State,
     Task,
 )
-from controlplane.state.view import View
 from orb.data_folders import database_mounts, keeps_changes_in_memory
 from orb.ids import Millis, ServiceKey, TaskId
 from orb.lifecycle import Availability, NodeStatus, ReleaseStatus, TaskState
@@ -66,7 +64,7 @@ def to_end(
     yield from new
     old = [task for task in given_up if task not in new]
     saved = (task for task in old if not has_unsaved_data(state, service, task))
-    replaceable = (task for task in saved if not _cannot_leave(state, service, task, now))
+    replaceable = (task for task in saved if not _cannot_leave(state, service, task))
     proven = sorted(
         (task for task in replaceable if _would_be_replaced(state, service, task)),
         key=lambda task: (failing[task.id], task.id),
@@ -152,15 +150,15 @@ def _has_lasted(service: Service, task: Task) -> bool:
     return task.unready_since - task.served_since >= service.spec.update.monitor_ms
 
 
-def _cannot_leave(state: State, service: Service, task: Task, now: Millis) -> bool:
-    """Whether its node is being drained, and no node would take the next task."""
+def _cannot_leave(state: State, service: Service, task: Task) -> bool:
+    """Whether a drain has not been able to move the task. Its node would take no next one."""
     node = None if task.node is None else state.nodes.get(task.node)
     if node is None or node.availability is not Availability.DRAINING:
         return False
-    survey, place = look(View(state=state), now), place_of(state, service, task.replica)
-    if place is None or survey.data_home(task.replica) or colocation.leaders_of(state, task):
-        return False
-    return bool(why_it_fits_nowhere(survey, place, task.revision))
+    if any(one.wanted and one.node is None for one in state.tasks_in(task.replica)):
+        return True
+    is_free = home_of_group(state, task.replica) is None and not runs_once(service.spec)
+    return is_free and (service.stops_first or bool(task.beside))
 
 
 def _would_be_replaced(state: State, service: Service, task: Task) -> bool:

@@ -8,9 +8,9 @@ from controlplane.reconcilers.unhealthy import fail_together, likely_causes
 from controlplane.state.commands import ReportTasks
 from orb.autoscale import Autoscale
 from orb.lifecycle import Availability, Desired, ReleaseStatus, TaskState
-from orb.spec import Dependency
+from orb.spec import Dependency, UpdateConfig, UpdateOrder
 from orb.work import Report
-from tests.factories import NOW, a_node, a_service, a_service_spec, a_task, a_volume
+from tests.factories import NOW, a_service, a_service_spec, a_task, a_volume
 from tests.reconcilers.test_steps import CANARY, a_toy
 from tests.reconcilers.test_unhealthy import LATER, a_state, a_web, ended, was_ready
 
@@ -42,9 +42,18 @@ def test_in_a_held_release_replicas_that_have_lasted_do_not_all_stop(status, exp
     assert ended(in_release(status, *map(served, (1, 2, 3))), 1, 2, 3) == expected
 
 
-@pytest.mark.parametrize(("others", "expected"), [([], []), ([a_node("n2")], [1])])
-def test_a_task_that_a_drain_cannot_move_runs_on(others, expected):
-    state = a_state(a_web(1), was_ready(1), *others)
+@pytest.mark.parametrize(
+    ("update", "beside", "waiting", "expected"),
+    [
+        (None, (), [a_task(9, "web/1")], []),
+        (UpdateConfig(order=UpdateOrder.STOP_FIRST), (), [], []),
+        (None, (7,), [], []),
+        (None, (), [], [1]),
+    ],
+)
+def test_a_task_that_a_drain_has_not_moved_runs_on(update, beside, waiting, expected):
+    web = a_service(spec=a_service_spec(replicas=1, update=update))
+    state = a_state(web, replace(was_ready(1), beside=beside), *waiting)
     state.nodes["n1"] = replace(state.nodes["n1"], availability=Availability.DRAINING)
     assert ended(state, 1) == expected
 
