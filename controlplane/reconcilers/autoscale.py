@@ -12,6 +12,7 @@ from controlplane.state import colocation
 from controlplane.state.choices import CALLED, IDLE, ChooseReplicas
 from controlplane.state.former_revisions import last_done
 from controlplane.state.homes import absent_numbers
+from controlplane.state.last_tasks import has_succeeded
 from controlplane.state.scaling import FEWER_THAN_MIN_RULES, followers_of, objection, why_one_stays
 from controlplane.state.tables import Release, Service, State
 from orb.autoscale import Autoscale
@@ -129,7 +130,7 @@ def _down(survey: Survey, service: Service) -> tuple[int, ...]:
     """The numbers of the replicas that do not serve, if others do. The highest numbers are removed
     first, whatever their state. A sidecar counts if it serves beside one of them."""
     keys = [ReplicaKey(*service.key, number + 1) for number in range(service.spec.replicas)]
-    members = {key: (key, *colocation.all_followers(survey.state, [key])) for key in keys}
+    members = {key: (key, *_sidecars(survey.state, key)) for key in keys}
     serving = {one for each in members.values() for one in each if _serves(survey, one)}
     names = {service.key.service, *(one.service for one in serving)}
     down = tuple(
@@ -140,6 +141,13 @@ def _down(survey: Survey, service: Service) -> tuple[int, ...]:
     if len(down) == len(keys):
         down = tuple(key.number for key in keys if key not in serving)
     return () if len(down) == len(keys) else down
+
+
+def _sidecars(state: State, key: ReplicaKey) -> Iterator[ReplicaKey]:
+    """Those of the replica that have not completed."""
+    for one in colocation.all_followers(state, [key]):
+        if not any(map(has_succeeded, state.tasks_in(one)[-1:])):
+            yield one
 
 
 def _serves(survey: Survey, key: ReplicaKey) -> bool:

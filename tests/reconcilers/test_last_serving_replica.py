@@ -11,7 +11,7 @@ from controlplane.state.commands import ScaleService
 from controlplane.state.view import View
 from orb.autoscale import Autoscale
 from orb.lifecycle import Availability, ReleaseStatus, TaskState
-from orb.spec import Port, Priority
+from orb.spec import Port, Priority, RestartCondition, RestartPolicy
 from orb.work import Report
 from tests.factories import a_service_key, a_service_spec, a_task_spec, a_volume, some_resources
 from tests.reconcilers.settling import failed
@@ -66,6 +66,18 @@ def test_or_for_one_whose_sidecar_is_down_unless_all_are(crashing, kept):
     down = {f"side/{number}" for number in crashing}
     toy.behaviour = lambda task: failed(task) if task.replica.name in down else None
     assert chosen(toy, 10) == kept
+
+
+def test_a_sidecar_that_has_completed_is_not_down():
+    once = RestartPolicy(condition=RestartCondition.NONE)
+    side = replace(joining("side", "web", replicas=3), restart=once)
+    toy = started(replace(web(), autoscale=BY_REQUESTS), side)
+    toy.behaviour = lambda task: (
+        Report(task=task.id, state=TaskState.STOPPED, exit_code=0)
+        if task.replica.name == "side/1"
+        else None
+    )
+    assert chosen(toy, 10) == [1]
 
 
 @pytest.mark.parametrize(("most", "kept"), [(1, []), (2, [2])])
