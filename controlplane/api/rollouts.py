@@ -26,6 +26,7 @@ from controlplane.reconcilers.health import health_of
 from controlplane.reconcilers.impossible_exchange import why_exchange_waits
 from controlplane.reconcilers.long_stops import why_it_serves_on
 from controlplane.reconcilers.releases import is_settled
+from controlplane.reconcilers.replaced_servers import why_none_would_serve
 from controlplane.reconcilers.replica_tasks import stops_first
 from controlplane.reconcilers.steps import baked_at, watched_until
 from controlplane.reconcilers.survey import Survey
@@ -128,7 +129,8 @@ def why_service_stays(survey: Survey, service: Service, release: Release) -> str
         return ""
     if survey.old_homes(service):
         return why_no_node(service)
-    if why := why_exchange_waits(survey, survey.data_moves.exchanging(service)):
+    exchanging = survey.data_moves.exchanging(service)
+    if why := why_none_would_serve(survey, service) or why_exchange_waits(survey, exchanging):
         return why
     if why := _indirect_wait(survey, service) or why_it_serves_on(survey, service.key):
         return why

@@ -25,6 +25,7 @@ from controlplane.reconcilers.failing import (
 from controlplane.reconcilers.fitting import why_it_fits_nowhere
 from controlplane.reconcilers.named_data import why_data_is_away
 from controlplane.reconcilers.new_sharers import why_sharers_stay
+from controlplane.reconcilers.replaced_servers import why_none_would_serve
 from controlplane.reconcilers.replica_tasks import Place, place_of, starts_within_ms, stops_first
 from controlplane.reconcilers.split_data import why_it_cannot_join, why_old_task_stays
 from controlplane.reconcilers.survey import Survey
@@ -76,7 +77,8 @@ def stuck_at(survey: Survey, service: Service, places: Sequence[Place]) -> Failu
     numbers = survey.untried.get(service.key, ())
     for number in numbers:
         return Failure(f"{ReplicaKey(*service.key, number).name} was never made")
-    return Failure(f"{service.key.service} does not match its release")
+    why = why_none_would_serve(survey, service)
+    return Failure(why or f"{service.key.service} does not match its release")
 
 
 def _why_its_turn_is_late(survey: Survey, place: Place, places: Sequence[Place]) -> str:

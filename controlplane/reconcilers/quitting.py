@@ -4,6 +4,7 @@ background. `restart: on-failure` does not start it again, but it has not comple
 from dataclasses import replace
 from typing import Final
 
+from controlplane.reconcilers.replaced_servers import replaces_server
 from controlplane.reconcilers.replica_tasks import Place
 from controlplane.reconcilers.sweep import PROVE_MS
 from controlplane.reconcilers.updated import watch_ms
@@ -34,7 +35,9 @@ def ends_unlike_before(state: State, place: Place) -> bool:
     is_server = not runs_once(service.spec) or (
         serves_without_port(state, service) and _has_served_before(place, last)
     )
-    return is_server and _kept_running(state, place) and not is_awaited(state, service)
+    if not is_server or is_awaited(state, service):
+        return False
+    return _kept_running(state, place) or replaces_server(state, service)
 
 
 def serves_without_port(state: State, service: Service) -> bool:

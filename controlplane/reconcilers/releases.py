@@ -30,6 +30,7 @@ from controlplane.reconcilers.late_rollbacks import late_rollback
 from controlplane.reconcilers.moving_databases import serves_alone
 from controlplane.reconcilers.moving_sidecars import stays_behind
 from controlplane.reconcilers.other_nodes import with_other_nodes
+from controlplane.reconcilers.replaced_servers import why_none_would_serve
 from controlplane.reconcilers.replica_tasks import Place, has_completed, is_between_runs, is_over
 from controlplane.reconcilers.replicas import serves_for_ended
 from controlplane.reconcilers.requests_of_release import serves_worse
@@ -271,7 +272,9 @@ def has_converged(survey: Survey, service: Service) -> bool:
     if serves_alone(survey, service):
         return True
     if service.spec.is_global and (
-        survey.old_homes(service) or not _is_everywhere(survey, service)
+        survey.old_homes(service)
+        or not _is_everywhere(survey, service)
+        or why_none_would_serve(survey, service)
     ):
         return False
     places = survey.unsettled.get(service.key, ())

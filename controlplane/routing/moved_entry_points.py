@@ -122,13 +122,13 @@ class MovedEntryPoints:
                 return NO_ENTRY_POINTS
             served = claims_of_app.served_outgoing
             widened = self._moves_in(app.key).widened.get(service.key.service, NO_ENTRY_POINTS)
-            mine = (one for one in _claimed_by(service) if one not in widened)
+            mine = (one for one in claimed_by(service) if one not in widened)
             return {one: None for one in mine if served.overlapping(one)}
         incoming = claims_of_app.incoming
         ready = claims_of_app.whole_incoming if any(_served(state, service)) else incoming
         taken = (
             one
-            for one in _claimed_by(service)
+            for one in claimed_by(service)
             if (parts := incoming.overlapping(one)) and all(map(ready.get, parts))
         )
         return dict.fromkeys((*taken, *self._left_to_good(app, service)))
@@ -140,7 +140,7 @@ class MovedEntryPoints:
             self._good[app.key] = _of_good(self._state, app, self._moves_in(app.key))
         names, held = self._good[app.key]
         if service.key.service not in names:
-            yield from filter(held.overlapping, _claimed_by(service))
+            yield from filter(held.overlapping, claimed_by(service))
 
 
 def _of_good(state: State, app: App, moves: "_Moves") -> tuple[set[str], ByEntryPoint[bool]]:
@@ -149,7 +149,7 @@ def _of_good(state: State, app: App, moves: "_Moves") -> tuple[set[str], ByEntry
     good = last_done(state, app.key, app.release)
     names = set() if good is None else {one.name for one in good.spec.services}
     old = (state.services[ServiceKey(*app.key, name)] for name in app.outgoing if name in names)
-    held = [e for one in old if any(_served(state, one)) for e in _claimed_by(one)]
+    held = [e for one in old if any(_served(state, one)) for e in claimed_by(one)]
     held += (e for kept in moves.kept.values() for e in kept.entry_points)
     return names, ByEntryPoint((one, True) for one in held)
 
@@ -170,7 +170,7 @@ def _claims(state: State, app: App) -> _Claims:
     ]
     outgoing = [one for one in services if one.key.service in app.outgoing]
     incoming = [one for one in services if one.key.service not in app.outgoing]
-    whole = [one for one in incoming if any(_claimed_by(one)) and _is_whole(state, one)]
+    whole = [one for one in incoming if any(claimed_by(one)) and _is_whole(state, one)]
     waiting = _awaiting_sidecars(state, app, whole, incoming)
     whole = [one for one in whole if one.key.service not in waiting]
     return _Claims(
@@ -251,10 +251,11 @@ def _ready_tasks(state: State, key: ServiceKey) -> list[Task]:
 
 
 def _claimed(services: Iterable[Service]) -> ByEntryPoint[bool]:
-    return ByEntryPoint((one, True) for service in services for one in _claimed_by(service))
+    return ByEntryPoint((one, True) for service in services for one in claimed_by(service))
 
 
-def _claimed_by(service: Service) -> Iterator[EntryPoint]:
+def claimed_by(service: Service) -> Iterator[EntryPoint]:
+    """The ports and host names of the service."""
     yield from claims.places_of(service)
     yield from (one.where for one in service.spec.ingress)
 

@@ -1,0 +1,57 @@
+"""Finds the removed service whose ports or host names a new one takes, as after a rename.
+
+The new service has no former version to compare with, but must serve as the removed one has.
+"""
+
+from collections.abc import Iterator
+
+from controlplane.reconcilers.task_survey import TaskSurvey
+from controlplane.routing.entry_points import ByEntryPoint
+from controlplane.routing.moved_entry_points import claimed_by
+from controlplane.state.last_tasks import ended_by_itself, has_succeeded
+from controlplane.state.tables import Service, State, Task
+from orb.ids import ServiceKey
+
+
+def replaces_server(state: State, service: Service) -> bool:
+    """Whether such a service has served without ending."""
+    for old in _replaced(state, service):
+        tasks = _tasks(state, old)
+        has_served = any(task.served_since and not ended_by_itself(task) for task in tasks)
+        if has_served and not any(map(has_succeeded, tasks)):
+            return True
+    return False
+
+
+def why_none_would_serve(survey: TaskSurvey, service: Service) -> str:
+    """Why a release waits for a global service without a node; empty if it takes no requests from
+    a removed service that serves."""
+    state = survey.state
+    if not service.spec.is_global or service.spec.is_job:
+        return ""
+    serving = (one for one in _replaced(state, service) if any(t.ready for t in _tasks(state, one)))
+    old = next(serving, None)
+    if old is None or any(task.wanted for task in _tasks(state, service)):
+        return ""
+    open_nodes = (name for name, one in state.nodes.items() if one.schedulable)
+    if any(survey.suitability.suits(service.spec.task.placement, name) for name in open_nodes):
+        return ""
+    return (
+        f"no node that takes tasks suits {service.key.service}, so {old.key.service} keeps its "
+        "ports and host names (compare the constraints with `orbctl get nodes`)"
+    )
+
+
+def _replaced(state: State, service: Service) -> Iterator[Service]:
+    app = state.apps.get(service.key.owner)
+    if app is None or not app.outgoing or service.key.service in app.outgoing:
+        return
+    taken = ByEntryPoint((one, True) for one in claimed_by(service))
+    for name in app.outgoing:
+        old = state.services[ServiceKey(*app.key, name)]
+        if any(map(taken.get, claimed_by(old))):
+            yield old
+
+
+def _tasks(state: State, service: Service) -> list[Task]:
+    return [task for one in state.replicas_in(service.key) for task in state.tasks_in(one.key)]

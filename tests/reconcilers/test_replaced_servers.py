@@ -1,0 +1,57 @@
+"""A renamed server keeps serving if its successor would not."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.api.look import Filter
+from controlplane.api.rollouts import rollouts
+from orb.lifecycle import ReleaseStatus
+from orb.spec import Mode, Placement, Port
+from tests.api.looks import a_look
+from tests.reconcilers.rejoin_histories import SHOP
+from tests.reconcilers.test_quitting_servers import PORTS, WHY, Quitting, web
+
+OTHER_PORTS = (Port(target=80, published=9090),)
+NO_NODE = (
+    "no node that takes tasks suits web2, so web keeps its ports and host names (compare the "
+    "constraints with `orbctl get nodes`)"
+)
+
+
+def test_a_successor_that_ends_with_0_fails_the_release():
+    shop = Quitting().apply(web("1"))
+    before = shop.ready()
+    shop.apply(replace(web("quits"), name="web2"))
+    assert (shop.toy.release()[:2], shop.ready()) == ((3, ReleaseStatus.DONE), before)
+    assert shop.toy.state.releases[SHOP][2].message.endswith(WHY)
+
+
+def test_unless_it_takes_no_port_of_the_removed_service():
+    shop = Quitting().apply(web("1"))
+    shop.apply(replace(web("quits", ports=OTHER_PORTS), name="web2"))
+    assert (shop.toy.release(), shop.ready()) == ((2, ReleaseStatus.DONE, ""), {})
+
+
+def nowhere(ports):
+    spec = web("2", ports=ports)
+    task = replace(spec.task, placement=Placement(constraints=("node.labels.typo == 1",)))
+    return replace(spec, name="web2", mode=Mode.GLOBAL, task=task)
+
+
+def test_a_global_successor_without_a_node_waits_and_fails():
+    shop = Quitting().apply(web("1"))
+    toy, before = shop.toy, shop.ready()
+    toy.apply_app(nowhere(PORTS))
+    toy.run(30, 2_000)
+    look = replace(a_look(toy.state), now=toy.now)
+    assert [one.message for one in rollouts(look, Filter())] == [NO_NODE]
+    toy.run(700, 10_000)
+    assert (toy.release()[:2], shop.ready()) == ((3, ReleaseStatus.DONE), before)
+    assert toy.state.releases[SHOP][2].message == f"{NO_NODE}: no progress within the deadline"
+
+
+@pytest.mark.parametrize("ports", [(), OTHER_PORTS])
+def test_one_with_other_ports_holds_up_nothing(ports):
+    shop = Quitting().apply(web("1")).apply(nowhere(ports))
+    assert (shop.toy.release(), shop.ready()) == ((2, ReleaseStatus.DONE, ""), {})
