@@ -155,10 +155,11 @@ def _cannot_leave(state: State, service: Service, task: Task) -> bool:
     node = None if task.node is None else state.nodes.get(task.node)
     if node is None or node.availability is not Availability.DRAINING:
         return False
+    if home_of_group(state, task.replica) is not None:
+        return False  # the node with its data takes it
     if any(one.wanted and one.node is None for one in state.tasks_in(task.replica)):
         return True
-    is_free = home_of_group(state, task.replica) is None and not runs_once(service.spec)
-    return is_free and (service.stops_first or bool(task.beside))
+    return not runs_once(service.spec) and (service.stops_first or bool(task.beside))
 
 
 def _would_be_replaced(state: State, service: Service, task: Task) -> bool:

@@ -69,9 +69,10 @@ def test_a_redis_is_ended_while_its_steps_watch_it():
     assert ended(toy.state, new.id, since=toy.now, now=toy.now) == [new.id]
 
 
-def test_a_database_on_a_drained_node_is_replaced_there():
+@pytest.mark.parametrize("waiting", [[], [a_task(9, "web/1")]])
+def test_a_database_on_a_drained_node_is_replaced_there(waiting):
     web = a_service(spec=a_service_spec(replicas=1, mounts=(a_volume(),)))
-    state = a_state(web, was_ready(1))
+    state = a_state(web, was_ready(1), *waiting)
     key = state.tasks[1].replica
     state.replicas[key] = replace(state.replicas[key], home="n1")
     state.nodes["n1"] = replace(state.nodes["n1"], availability=Availability.DRAINING)
