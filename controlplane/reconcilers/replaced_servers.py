@@ -29,8 +29,7 @@ def why_none_would_serve(survey: TaskSurvey, service: Service) -> str:
     state = survey.state
     if not service.spec.is_global or service.spec.is_job:
         return ""
-    serving = (one for one in _replaced(state, service) if any(t.ready for t in _tasks(state, one)))
-    old = next(serving, None)
+    old = next((one for one in _replaced(state, service) if _should_serve(state, one)), None)
     if old is None or any(task.wanted for task in _tasks(state, service)):
         return ""
     open_nodes = (name for name, one in state.nodes.items() if one.schedulable)
@@ -40,6 +39,12 @@ def why_none_would_serve(survey: TaskSurvey, service: Service) -> str:
         f"no node that takes tasks suits {service.key.service}, so {old.key.service} keeps its "
         "ports and host names (compare the constraints with `orbctl get nodes`)"
     )
+
+
+def _should_serve(state: State, service: Service) -> bool:
+    """Whether it has served and is not turned off. It may just be restarting."""
+    is_on = service.spec.is_global or service.spec.replicas > 0
+    return is_on and any(task.served_since for task in _tasks(state, service))
 
 
 def _replaced(state: State, service: Service) -> Iterator[Service]:

@@ -6,10 +6,12 @@ import pytest
 
 from controlplane.api.look import Filter
 from controlplane.api.rollouts import rollouts
+from controlplane.state.commands import ReportTasks
 from orb.lifecycle import ReleaseStatus
 from orb.spec import Mode, Placement, Port
 from tests.api.looks import a_look
 from tests.reconcilers.rejoin_histories import SHOP
+from tests.reconcilers.settling import failed
 from tests.reconcilers.test_quitting_servers import PORTS, WHY, Quitting, web
 
 OTHER_PORTS = (Port(target=80, published=9090),)
@@ -49,6 +51,15 @@ def test_a_global_successor_without_a_node_waits_and_fails():
     toy.run(700, 10_000)
     assert (toy.release()[:2], shop.ready()) == ((3, ReleaseStatus.DONE), before)
     assert toy.state.releases[SHOP][2].message == f"{NO_NODE}: no progress within the deadline"
+
+
+def test_it_also_waits_while_the_removed_service_restarts():
+    shop = Quitting().apply(replace(web("1"), replicas=1))
+    toy, (old,) = shop.toy, shop.toy.state.tasks.values()
+    toy.apply_app(nowhere(PORTS))
+    toy.do(ReportTasks(node=old.node, reports=(failed(old),)))
+    toy.run(60, 1_000)
+    assert (toy.release(), [*shop.ready().values()]) == ((2, ReleaseStatus.ROLLING, ""), ["1"])
 
 
 @pytest.mark.parametrize("ports", [(), OTHER_PORTS])
