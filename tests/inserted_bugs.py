@@ -35,7 +35,7 @@ MIXED = "tests/simulation/test_mixed.py"
 DEAD_AGENTS = "tests/simulation/test_dead_agents.py"
 FULL_NODES = "tests/reconcilers/test_full_nodes.py"
 BAD_CANARIES = "tests/reconcilers/test_bad_canaries.py"
-ONE_VIEW = "tests/reconcilers/test_same_pass.py"
+ONE_VIEW = "tests/reconcilers/test_commands_in_releases.py"
 HUNG_TASKS = "tests/reconcilers/test_hung_tasks.py"
 TOOLS = "tests/properties/test_tools_of_profiles.py"
 BUGS = (
@@ -338,14 +338,14 @@ BUGS = (
         "controlplane/reconcilers/rollout.py",
         "after_moves(survey, due)",
         "due",
-        f"{ONE_VIEW} -k no_command",
+        ONE_VIEW,
     ),
     Bug(
         "sidecar-update-beside-drain",
         "controlplane/reconcilers/drain.py",
         "yield from (one.replica for task in place.wanted",
         "yield from (one.replica for task in place.wanted[:0]",
-        f"{ONE_VIEW} -k no_command",
+        ONE_VIEW,
     ),
     Bug(
         "redis-ends-in-held-release",

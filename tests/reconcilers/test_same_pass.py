@@ -9,13 +9,9 @@ from orb.lifecycle import Availability, ReleaseStatus, TaskState
 from orb.spec import RestartCondition, UpdateConfig, UpdateOrder
 from orb.work import Report
 from tests.factories import a_service_spec, a_task_spec, some_facts, some_resources
-from tests.reconcilers.same_pass import broken
 from tests.reconcilers.test_joiners import Real, joining
 from tests.reconcilers.test_rollback_with_dependencies import MIGRATE, Shop, job
 from tests.reconcilers.test_upgraded_databases import database
-from tests.soak import blocks
-
-RELEASES_PER_BLOCK = 20
 
 
 def web(cpus):
@@ -48,12 +44,6 @@ def test_a_renamed_database_runs_on_if_its_optional_migration_fails_the_release(
     shop.apply(replace(db, name="db2"), once).play(["wait"])
     serving = [task.id for task in shop.toy.state.tasks.values() if task.ready and task.wanted]
     assert (serving, shop.toy.release()) == ([first.id], (3, ReleaseStatus.DONE, ""))
-
-
-@pytest.mark.parametrize("block", blocks(30, tested=2))
-def test_no_command_in_a_release_takes_a_service_down_needlessly(block):
-    seeds = range(block * RELEASES_PER_BLOCK, (block + 1) * RELEASES_PER_BLOCK)
-    assert [found for found in map(broken, seeds) if found] == []
 
 
 @pytest.mark.parametrize(("ready_s", "moved_s"), [(20, 20), (1_000, 60)])
