@@ -5,7 +5,7 @@ from dataclasses import replace
 from itertools import chain
 from typing import Final
 
-from controlplane.reconcilers.fitting import why_it_fits_nowhere
+from controlplane.reconcilers.fitting import would_fit
 from controlplane.reconcilers.moving_sidecars import stays_behind
 from controlplane.reconcilers.overtaken_tasks import is_first_start, is_older, overtaken
 from controlplane.reconcilers.replica_tasks import Place, place_of, stopped, stops_first
@@ -230,8 +230,10 @@ def _in_the_way(survey: Survey, place: Place) -> list[Task]:
         return []
     if any(task.node or survey.now - task.since < PLACED_MS for task in new):
         return []
-    is_hopeless = all(task.node and _has_had_its_time(survey, task) for task in old)
-    return old if is_hopeless and not why_it_fits_nowhere(survey, place, service.revision) else []
+    if not all(_has_had_its_time(survey, task) for task in old):
+        return []
+    nodes = filter(None, map(survey.node_of, old))  # only these get more room
+    return old if any(would_fit(survey, place, service.revision, one, ()) for one in nodes) else []
 
 
 def overtaken_by_update(survey: Survey, place: Place) -> Iterator[Task]:
