@@ -3,7 +3,6 @@
 `python -m tests.reconcilers.bad_canaries FIRST COUNT` prints the seeds that break a promise.
 """
 
-import sys
 from collections import Counter
 from dataclasses import dataclass, replace
 from random import Random
@@ -29,6 +28,7 @@ from orb.work import BoundPort, Report
 from tests.factories import a_service_key, a_service_spec, some_facts
 from tests.reconcilers.settling import Toy, failed
 from tests.reconcilers.test_steps import CANARY, SHOP, WEB, web
+from tests.soak import print_findings
 
 GOOD, BAD, FIXED = "app:v1", "app:bad", "app:v3"
 API = a_service_key("api")
@@ -295,6 +295,4 @@ def broken(seed: int) -> str:
 
 
 if __name__ == "__main__":
-    first, count = map(int, sys.argv[1:])
-    for found in filter(None, map(broken, range(first, first + count))):
-        sys.stdout.write(f"{found}\n")
+    print_findings(broken)

@@ -3,7 +3,6 @@
 `python -m tests.reconcilers.full_nodes FIRST COUNT` prints the seeds that leave a replica down.
 """
 
-import sys
 from dataclasses import replace
 from random import Random
 
@@ -28,6 +27,7 @@ from orb.spec import (
 )
 from tests.factories import a_service_spec, a_task_spec, a_volume, some_resources
 from tests.reconcilers.test_joiners import Real, breaks
+from tests.soak import print_findings
 
 APP = AppKey("default", "shop")
 CPUS = (1, 5, 10, 20, 30, 45, 70)
@@ -166,6 +166,4 @@ def left_down(seed: int, longer_s: int = 0) -> str:
 
 
 if __name__ == "__main__":
-    first, count = map(int, sys.argv[1:])
-    for found in filter(None, map(left_down, range(first, first + count))):
-        print(found, flush=True)  # noqa: T201 - its output
+    print_findings(left_down)

@@ -4,7 +4,6 @@ The real scheduler places tasks, and the leader's real rules decide which unheal
 `python -m tests.reconcilers.hung_tasks FIRST COUNT` prints the seeds that break a promise.
 """
 
-import sys
 from dataclasses import replace
 from random import Random
 
@@ -18,6 +17,7 @@ from tests.reconcilers.bad_canaries import BrokenError
 from tests.reconcilers.settling import failed
 from tests.reconcilers.test_joiners import Real
 from tests.reconcilers.test_room_of_data import with_own_data
+from tests.soak import print_findings
 
 STEP_MS = 2_000
 UNHEALTHY_AFTER_MS = 16_000
@@ -197,6 +197,4 @@ def broken(seed: int) -> str:
 
 
 if __name__ == "__main__":
-    first, count = map(int, sys.argv[1:])
-    for found in filter(None, map(broken, range(first, first + count))):
-        sys.stdout.write(f"{found}\n")
+    print_findings(broken)

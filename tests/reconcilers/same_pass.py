@@ -8,7 +8,6 @@ There are no faults: one that came a moment later would do the same harm with an
 """
 
 import pickle
-import sys
 import tempfile
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -35,6 +34,7 @@ from tests.factories import a_service_key
 from tests.manifest.loading import loaded
 from tests.reconcilers.test_joiners import Real
 from tests.reconcilers.test_steps import SHOP
+from tests.soak import print_findings
 
 PASS_MS = 500
 PASSES = 45
@@ -236,6 +236,4 @@ def broken(seed: int) -> str:
 
 
 if __name__ == "__main__":
-    first, count = map(int, sys.argv[1:])
-    for found in filter(None, map(broken, range(first, first + count))):
-        sys.stdout.write(f"{found}\n")
+    print_findings(broken)
