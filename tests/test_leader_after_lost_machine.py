@@ -6,7 +6,7 @@ import pytest
 
 from controlplane.reconcilers.steps import baked_at
 from controlplane.reconcilers.survey import look
-from controlplane.routing.unheard_tasks import LEFT_OUT_MS
+from controlplane.routing.unheard_tasks import LEFT_OUT_MS, UnheardTasks
 from orb.routes import Traffic
 from tests.reconcilers.test_steps import CANARY, WEB, a_toy, web
 from tests.test_leader import Placed, Stage, play
@@ -61,3 +61,10 @@ def test_its_step_is_then_watched_for_its_whole_time():
 
     play(scene, lambda _state, _now: Placed(), reconcilers=())
     assert left == [True, False]  # a time from before the clock was set back delays nothing
+
+
+def test_a_version_whose_release_is_done_is_always_counted():
+    toy = a_toy()
+    unheard = UnheardTasks(toy.state)
+    kept = unheard.without(BOTH[:1], heard=(), since=toy.now, now=toy.now)
+    assert (kept, unheard.left_out_at) == (BOTH[:1], 0)

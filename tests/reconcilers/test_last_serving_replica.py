@@ -119,3 +119,26 @@ def test_a_task_that_never_serves_gives_its_room_to_a_repair_that_fits(priority,
     toy.run(80, 2_000)
     status = ReleaseStatus.DONE if expected else ReleaseStatus.ROLLING
     assert (toy.living(), toy.release()[1]) == (expected or waiting, status)
+
+
+@pytest.mark.parametrize(("has_served", "has_port"), [(True, True), (False, False)])
+def test_not_one_that_has_served_or_may_be_work(has_served, has_port):
+    def spec(image):
+        one = web(image, replicas=1)
+        return one if has_port else replace(one, task=replace(one.task, ports=()))
+
+    toy = Real(nodes=1)
+    toy.apply_app(spec("web:1"))
+    if has_served:
+        toy.run(10)
+    toy.behaviour = lambda task: Report(task=task.id, state=TaskState.RUNNING)
+    toy.run(10)
+    toy.apply_app(spec("web:2"))
+    toy.run(120, 2_000)
+    assert toy.living() == ["web/1@None r2 NEW", "web/1@n1 r1 RUNNING"]
+
+
+def test_a_service_of_which_none_serves_still_shrinks():
+    toy = started(replace(web(), autoscale=BY_REQUESTS))
+    toy.behaviour = failed
+    assert chosen(toy, 10) == [1]

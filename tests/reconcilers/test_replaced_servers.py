@@ -7,8 +7,9 @@ import pytest
 from controlplane.api.look import Filter
 from controlplane.api.rollouts import rollouts
 from controlplane.state.commands import ReportTasks
-from orb.lifecycle import ReleaseStatus
+from orb.lifecycle import ReleaseStatus, TaskState
 from orb.spec import Mode, Placement, Port
+from orb.work import Report
 from tests.api.looks import a_look
 from tests.reconcilers.rejoin_histories import SHOP
 from tests.reconcilers.settling import failed
@@ -66,3 +67,23 @@ def test_it_also_waits_while_the_removed_service_restarts():
 def test_one_with_other_ports_holds_up_nothing(ports):
     shop = Quitting().apply(web("1")).apply(nowhere(ports))
     assert (shop.toy.release(), shop.ready()) == ((2, ReleaseStatus.DONE, ""), {})
+
+
+def test_nor_does_a_removed_service_that_was_turned_off():
+    shop = Quitting().apply(web("1"))
+    toy = shop.toy
+    toy.stops_slowly = True
+    toy.apply_app(replace(web("1"), replicas=0))
+    toy.settle()
+    toy.apply_app(nowhere(PORTS))
+    toy.run(1)
+    assert toy.release() == (3, ReleaseStatus.DONE, "")
+
+
+def test_a_successor_may_end_if_a_replica_of_the_removed_service_has():
+    shop = Quitting().apply(web("1"))
+    one = next(iter(shop.toy.state.tasks.values()))
+    ended = Report(task=one.id, state=TaskState.STOPPED, exit_code=0)
+    shop.toy.do(ReportTasks(node=one.node, reports=(ended,)))
+    shop.apply(replace(web("quits"), name="web2"))
+    assert shop.toy.release() == (2, ReleaseStatus.DONE, "")
