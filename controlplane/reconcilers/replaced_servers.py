@@ -8,19 +8,16 @@ from collections.abc import Iterator
 from controlplane.reconcilers.task_survey import TaskSurvey
 from controlplane.routing.entry_points import ByEntryPoint
 from controlplane.routing.moved_entry_points import claimed_by
-from controlplane.state.last_tasks import ended_by_itself, has_succeeded
+from controlplane.state.former_revisions import in_last_done
+from controlplane.state.last_tasks import has_succeeded
 from controlplane.state.tables import Service, State, Task
 from orb.ids import ServiceKey
 
 
 def replaces_server(state: State, service: Service) -> bool:
-    """Whether such a service has served without ending."""
-    for old in _replaced(state, service):
-        tasks = _tasks(state, old)
-        has_served = any(task.served_since and not ended_by_itself(task) for task in tasks)
-        if has_served and not any(map(has_succeeded, tasks)):
-            return True
-    return False
+    """Whether such a service should serve, and none of its replicas has completed."""
+    servers = (one for one in _replaced(state, service) if _should_serve(state, one))
+    return any(not any(map(has_succeeded, _tasks(state, one))) for one in servers)
 
 
 def why_none_would_serve(survey: TaskSurvey, service: Service) -> str:
@@ -42,9 +39,13 @@ def why_none_would_serve(survey: TaskSurvey, service: Service) -> str:
 
 
 def _should_serve(state: State, service: Service) -> bool:
-    """Whether it has served and is not turned off. It may just be restarting."""
-    is_on = service.spec.is_global or service.spec.replicas > 0
-    return is_on and any(task.served_since for task in _tasks(state, service))
+    """Whether it has served and is not turned off. It may sleep or keep restarting, so that only
+    the last good release tells."""
+    spec = service.spec
+    if spec.is_job or not (spec.is_global or spec.replicas or spec.autoscale):
+        return False
+    was_good = in_last_done(state, service) is not None
+    return was_good or any(task.served_since for task in _tasks(state, service))
 
 
 def _replaced(state: State, service: Service) -> Iterator[Service]:

@@ -6,11 +6,14 @@ import pytest
 
 from controlplane.api.look import Filter
 from controlplane.api.rollouts import rollouts
+from controlplane.state.choices import ChooseReplicas
 from controlplane.state.commands import ReportTasks
+from orb.autoscale import Autoscale
 from orb.lifecycle import ReleaseStatus, TaskState
 from orb.spec import Mode, Placement, Port
 from orb.work import Report
 from tests.api.looks import a_look
+from tests.factories import a_service_key
 from tests.reconcilers.rejoin_histories import SHOP
 from tests.reconcilers.settling import failed
 from tests.reconcilers.test_quitting_servers import PORTS, WHY, Quitting, web
@@ -87,3 +90,27 @@ def test_a_successor_may_end_if_a_replica_of_the_removed_service_has():
     shop.toy.do(ReportTasks(node=one.node, reports=(ended,)))
     shop.apply(replace(web("quits"), name="web2"))
     assert shop.toy.release() == (2, ReleaseStatus.DONE, "")
+
+
+@pytest.mark.parametrize("successor", [nowhere(PORTS), replace(web("quits"), name="web2")])
+def test_the_removed_service_counts_after_its_last_good_task_is_forgotten(successor):
+    shop = Quitting().apply(replace(web("1"), replicas=1))
+    toy, behave = shop.toy, shop.toy.behaviour
+    toy.behaviour = lambda task: failed(task) if task.replica.service == "web" else behave(task)
+    toy.run(60, 1_000)
+    assert not any(task.served_since for task in toy.state.tasks.values())
+    toy.apply_app(successor)
+    toy.run(20, 1_000)
+    toy.behaviour = behave
+    toy.run(800, 10_000)
+    assert (toy.release()[:2], [*shop.ready().values()]) == ((3, ReleaseStatus.DONE), ["1"])
+
+
+def test_so_does_one_that_sleeps():
+    shop = Quitting().apply(replace(web("1"), autoscale=Autoscale(least=0, most=2, requests=5)))
+    toy = shop.toy
+    toy.do(ChooseReplicas(service=a_service_key(), old=2, new=0))
+    toy.run(30, 1_000)
+    toy.apply_app(nowhere(PORTS))
+    toy.run(30, 1_000)
+    assert toy.release() == (2, ReleaseStatus.ROLLING, "")
