@@ -369,6 +369,13 @@ BUGS = (
         HUNG_TASKS,
     ),
     Bug(
+        "misplaced-task-ends",
+        "controlplane/reconcilers/unhealthy.py",
+        "if suits and node.availability",
+        "if node.availability",
+        HUNG_TASKS,
+    ),
+    Bug(
         "crashes-displace-database",
         "controlplane/scheduler/preempt.py",
         " or _may_return(state, task)",

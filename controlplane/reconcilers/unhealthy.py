@@ -24,6 +24,7 @@ from controlplane.state.last_tasks import (
 )
 from controlplane.state.lost_work import is_awaited
 from controlplane.state.shares import is_in_steps
+from controlplane.state.suitability import Suitability
 from controlplane.state.tables import (
     ATTEMPTS_COUNTED_MAX,
     ENDED_TASKS_PER_REPLICA_MAX,
@@ -151,12 +152,15 @@ def _has_lasted(service: Service, task: Task) -> bool:
 
 
 def _cannot_leave(state: State, service: Service, task: Task) -> bool:
-    """Whether a drain has not been able to move the task. Its node would take no next one."""
+    """Whether a drain or a change of labels has not moved the task. Its node takes no next one."""
     node = None if task.node is None else state.nodes.get(task.node)
-    if node is None or node.availability is not Availability.DRAINING:
+    if node is None:
         return False
-    if home_of_group(state, task.replica) is not None:
-        return False  # the node with its data takes it
+    suits = Suitability(state.nodes).suits(state.spec_of(task).placement, node.name)
+    if suits and node.availability is not Availability.DRAINING:
+        return False
+    if (home := home_of_group(state, task.replica)) is not None:
+        return not suits and home == node.name  # a drained node takes the users of its data
     if any(one.wanted and one.node is None for one in state.tasks_in(task.replica)):
         return True
     return not runs_once(service.spec) and (service.stops_first or bool(task.beside))

@@ -1,4 +1,4 @@
-"""Tasks fail their health check or crash on full nodes, while releases and drains wait.
+"""Tasks fail their health check or crash on full nodes, while releases, renames and moves wait.
 
 The real scheduler places tasks, and the leader's real rules decide which unhealthy ones end.
 `python -m tests.reconcilers.hung_tasks FIRST COUNT` prints the seeds that break a promise.
@@ -8,11 +8,26 @@ from dataclasses import replace
 from random import Random
 
 from controlplane.dispatcher.unhealthy import Unhealthy
-from controlplane.state.commands import ApplyApp
+from controlplane.state.commands import ApplyApp, SetLabels
 from orb.lifecycle import Availability, TaskState
-from orb.spec import FailureAction, Healthcheck, Priority, UpdateConfig, UpdateOrder
+from orb.spec import (
+    FailureAction,
+    Healthcheck,
+    Placement,
+    Port,
+    Priority,
+    UpdateConfig,
+    UpdateOrder,
+)
 from orb.work import Report
-from tests.factories import a_service_spec, a_task_spec, a_volume, an_app_spec, some_resources
+from tests.factories import (
+    a_service_spec,
+    a_task_spec,
+    a_volume,
+    an_app_spec,
+    joining,
+    some_resources,
+)
 from tests.reconcilers.bad_canaries import BrokenError
 from tests.reconcilers.settling import failed
 from tests.reconcilers.test_joiners import Real
@@ -27,6 +42,9 @@ REST_S = 420
 """Longer than the longest back-off of a replica."""
 NODE_FILLING_CPUS = 40
 CHECK = Healthcheck(test=("CMD", "true"))
+IN_USE = Placement(constraints=("node.labels.retired != yes",))
+PORTS = (Port(target=80, published=8080),)
+NAMES_OF_WEB = ("web", "site")
 
 
 class World:
@@ -43,6 +61,8 @@ class World:
         self.start_ms = chance.choice([0, 6_000])
         self.tags = {"web": 1, "cache": 1, "api": 1}
         self.on_failure = chance.choice([FailureAction.PAUSE, FailureAction.CONTINUE])
+        self.has_data, self.has_sidecar = chance.random() < 0.25, chance.random() < 0.25
+        self.name = "web"
         self.hung: set[int] = set()
         self.failing: set[str] = set()
         """The services of which every task fails its check."""
@@ -50,6 +70,7 @@ class World:
         self.sick_since: dict[int, int] = {}
         self.is_drained = False
         self.story = [f"{self.replicas} replicas, {self.priority.name}, {self.order.name}"]
+        self.story += ["with data"] * self.has_data + ["with a sidecar"] * self.has_sidecar
 
     def live(self) -> None:
         blog = an_app_spec(with_own_data("db", NODE_FILLING_CPUS), name="blog")
@@ -85,6 +106,24 @@ class World:
         self.is_drained = True
         self.toy.set_availability(node, Availability.DRAINING)
 
+    def other_labels(self) -> None:
+        node = self.toy.state.tasks[self._serving("web")[0]].node
+        self.story.append(f"{node} no longer suits web")
+        self.is_drained = True
+        self.toy.do(SetLabels(node=node, labels={"retired": "yes"}))
+
+    def rename(self) -> None:
+        self.story.append("web gets another name")
+        self.name = "site"
+        self._apply()
+
+    def failed_rename(self) -> None:
+        self.story.append("web gets another name in a release that is rolled back")
+        self.name, self.on_failure = "site", FailureAction.ROLLBACK
+        self.tags["api"] = 2
+        self.crashing.add("api:2")
+        self._apply()
+
     def more_replicas(self) -> None:
         self.story.append("two more replicas")
         self.replicas += 2
@@ -99,8 +138,8 @@ class World:
 
     def outage(self) -> None:
         self.story.append("every task of web fails its check for a while")
-        before = {self.toy.state.tasks[one].replica for one in self._serving("web")}
-        self.failing.add("web")
+        before = {self.toy.state.tasks[one].replica.number for one in self._serving("web")}
+        self.failing.update(NAMES_OF_WEB)
         self._run(self.chance.choice([30, 90]))
         self.failing.clear()
         self._await_web(len(before))
@@ -126,15 +165,23 @@ class World:
     # --- the cluster ----------------------------------------------------------------------------
     def _apply(self) -> None:
         needs = some_resources(cpus=NODE_FILLING_CPUS)
-        task = a_task_spec(image=f"web:{self.tags['web']}", needs=needs, healthcheck=CHECK)
-        web = a_service_spec(
-            replicas=self.replicas, task=task, update=UpdateConfig(order=self.order)
+        task = a_task_spec(
+            image=f"web:{self.tags['web']}",
+            needs=needs,
+            healthcheck=CHECK,
+            ports=PORTS,
+            placement=IN_USE,
+            mounts=(a_volume("uploads"),) * self.has_data,
         )
+        web = a_service_spec(
+            self.name, replicas=self.replicas, task=task, update=UpdateConfig(order=self.order)
+        )
+        sidecars = [joining("side", self.name, replicas=self.replicas)] * self.has_sidecar
         image = f"redis:{self.tags['cache']}"
         cache = a_service_spec("cache", replicas=1, image=image, mounts=(a_volume(),))
         update = UpdateConfig(failure_action=self.on_failure)
         api = a_service_spec("api", replicas=1, image=f"api:{self.tags['api']}", update=update)
-        self.toy.apply_app(replace(web, priority=self.priority), cache, api)
+        self.toy.apply_app(replace(web, priority=self.priority), *sidecars, cache, api)
 
     def _is_sick(self, task) -> bool:
         is_failing = task.id in self.hung or task.replica.service in self.failing
@@ -172,8 +219,9 @@ class World:
         self._promise(holds=False, what="web has not returned")
 
     def _serving(self, name: str) -> list[int]:
-        tasks = self.toy.state.tasks.values()
-        return [one.id for one in tasks if one.replica.service == name and one.wanted and one.ready]
+        names = NAMES_OF_WEB if name == "web" else (name,)
+        tasks = (one for one in self.toy.state.tasks.values() if one.replica.service in names)
+        return [one.id for one in tasks if one.wanted and one.ready]
 
     def _promise(self, holds: object, what: str) -> None:
         if not holds:
@@ -181,7 +229,14 @@ class World:
 
 
 WAITS = (World.nothing, World.release, World.release, World.held_release)
-WAITS_FOR_MORE = (World.drain, World.drain, World.more_replicas)
+WAITS_FOR_MORE = (
+    World.drain,
+    World.drain,
+    World.other_labels,
+    World.more_replicas,
+    World.rename,
+    World.failed_rename,
+)
 """These need further room, which a high priority may take from the database."""
 FAULTS = (World.hang, World.outage, World.crashes, World.busy_cache)
 

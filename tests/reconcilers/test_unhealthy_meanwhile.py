@@ -8,9 +8,9 @@ from controlplane.reconcilers.unhealthy import fail_together, likely_causes
 from controlplane.state.commands import ReportTasks
 from orb.autoscale import Autoscale
 from orb.lifecycle import Availability, Desired, ReleaseStatus, TaskState
-from orb.spec import Dependency, UpdateConfig, UpdateOrder
+from orb.spec import Dependency, Placement, UpdateConfig, UpdateOrder
 from orb.work import Report
-from tests.factories import NOW, a_service, a_service_spec, a_task, a_volume
+from tests.factories import NOW, a_service, a_service_spec, a_task, a_task_spec, a_volume
 from tests.reconcilers.test_steps import CANARY, a_toy
 from tests.reconcilers.test_unhealthy import LATER, a_state, a_web, ended, was_ready
 
@@ -97,3 +97,16 @@ def test_a_service_that_sleeps_is_no_likely_cause(autoscale, causes):
     web = a_service(spec=replace(a_service_spec(), depends_on=(Dependency(service="pdf"),)))
     pdf = a_service("pdf", spec=replace(a_service_spec("pdf", replicas=0), autoscale=autoscale))
     assert likely_causes(a_state(web, pdf), web) == causes
+
+
+@pytest.mark.parametrize(
+    ("home", "waiting", "expected"),
+    [("n1", [], []), ("n2", [], [1]), (None, [a_task(9, "web/1")], []), (None, [], [1])],
+)
+def test_a_task_whose_node_has_lost_a_label_ends_only_if_it_can_move(home, waiting, expected):
+    placement = Placement(constraints=("node.labels.disk == ssd",))
+    task = a_task_spec(placement=placement, mounts=(a_volume(),) if home else ())
+    state = a_state(a_service(spec=a_service_spec(replicas=1, task=task)), was_ready(1), *waiting)
+    key = state.tasks[1].replica
+    state.replicas[key] = replace(state.replicas[key], home=home)
+    assert ended(state, 1) == expected
