@@ -27,7 +27,7 @@ from cli.rollbacks import undos_that_also_scale, warn_of_rollback
 from cli.safe_output import outlast_readers
 from cli.scope import Scope, confirm, finish, timeout_option, with_scope, yes_option
 from cli.screen import Screen, messages_to_stderr, note
-from cli.side_effects import ask_or_warn_of
+from cli.side_effects import ask_or_warn_of, what_stops_serving
 from orb.errors import NotFound, OrbError
 from orb.volumes import own_data
 
@@ -73,8 +73,8 @@ def scale(
         made: list[AppliedRelease] = []
         found = await _services_of(client, environment, wanted)
         apps = _by_app(found)
-        started = (view for view, _ in found if apps[view.app][view.name])
-        ask_or_warn_of(repeated_by_scale(started), yes=yes)
+        final = [(view, apps[view.app][view.name]) for view, _ in found]
+        await _ask_of_side_effects(client, final, yes=yes)
         try:
             for app, counts_of in apps.items():
                 await _note_own_data(client, environment, app, counts_of)
@@ -96,6 +96,15 @@ def scale(
             raise failure
 
     scope.run(work)
+
+
+async def _ask_of_side_effects(
+    client: "Client", counts: "list[tuple[ServiceView, int]]", *, yes: bool
+) -> None:
+    """Ask if finished work would run again, or a service would stop serving. Raises Declined."""
+    ask_or_warn_of(repeated_by_scale(view for view, number in counts if number), yes=yes)
+    for view, number in counts:
+        ask_or_warn_of(await what_stops_serving(client, view, number), yes=yes)
 
 
 async def _wait_for_stops(

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
 
     from cli.client import Client
-    from orb.cluster import RolloutView
+    from orb.cluster import ReplicaView, RolloutView, ServiceView
 
 PLAN_WITHIN_S: Final = 10.0
 
@@ -86,3 +86,23 @@ async def what_runs_again(
     again = followers(found.spec.services, changed).difference(changed)
     names = ", ".join(sorted(again.intersection(finished_services(found.spec, found.services))))
     return names and f"this also runs {names} again, because of `restart: true` in `depends_on`"
+
+
+async def what_stops_serving(client: "Client", view: "ServiceView", count: int) -> str:
+    """A message if only replicas that are not ready remain of a service with data; else empty.
+    Surplus replicas without data serve on."""
+    if not (0 < count < view.desired and 0 < view.ready < view.desired):
+        return ""
+    query = Query(kind="replicas", environment=view.environment, app=view.app, service=view.name)
+    replicas = cast("tuple[ReplicaView, ...]", await client.get(query))
+    first = min((one.replica for one in replicas if one.ready), default=0)
+    if first <= count:
+        return ""
+    spec = (await client.describe(view.environment, view.app, "app")).spec
+    services = spec.services if spec else ()
+    if not (view.keeps or any(one.name == view.name and one.is_stateful for one in services)):
+        return ""
+    return (
+        f"this stops every replica of {view.name} that is ready: the highest numbers are removed, "
+        f"and {view.name}/{first} is the first that is ready (`orbctl status` says why)"
+    )

@@ -674,6 +674,30 @@ def test_a_second_database_without_the_data_is_announced(
     )
 
 
+@pytest.mark.parametrize(
+    ("mounts", "ready", "count", "warns"),
+    [
+        ((a_volume(),), 3, 2, True),
+        ((a_volume(),), 2, 2, False),
+        ((a_volume(),), 3, 0, False),
+        ((), 3, 2, False),
+    ],
+)
+def test_scale_warns_if_no_ready_replica_with_data_remains(
+    orbctl, cluster, mounts, ready, count, warns
+):
+    cluster.services = [a_service_view("web", desired=3, ready=1)]
+    cluster.replicas = [a_replica_view(number, ready=number == ready) for number in (1, 2, 3)]
+    spec = an_app_spec(a_service_spec("web", replicas=3, mounts=mounts))
+    cluster.description.spec.CopyFrom(to_message(spec, types_pb2.AppSpec))
+    result = orbctl("scale", f"web={count}", "-d")
+    warning = (
+        "warning: this stops every replica of web that is ready: the highest numbers are removed, "
+        "and web/3 is the first that is ready (`orbctl status` says why)\n"
+    )
+    assert (result.exit_code, result.stderr) == (0, warning * warns)
+
+
 def test_a_scale_that_names_no_count_is_a_usage_error(orbctl: Orbctl) -> None:
     result = orbctl("scale", "web")
     assert result.exit_code == 2
