@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from controlplane.reconcilers.deadlines import allowed_ms
+from controlplane.reconcilers.allowed_time import allowed_ms
 from controlplane.reconcilers.survey import Survey
 from controlplane.state.cordons import stays_on
 from controlplane.state.tables import Node, Service

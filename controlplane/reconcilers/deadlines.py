@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from controlplane.reconcilers.allowed_time import DEADLINE_MS, allowed_ms
 from controlplane.reconcilers.awaited_databases import (
     waited_until,
     with_clients,
@@ -17,9 +18,7 @@ from controlplane.reconcilers.dependencies import is_opening, unmet
 from controlplane.reconcilers.first_data import awaited_services
 from controlplane.reconcilers.long_stops import long_stops
 from controlplane.reconcilers.recovery_wait import would_wait
-from controlplane.reconcilers.replica_tasks import starts_within_ms
 from controlplane.reconcilers.survey import Survey
-from controlplane.reconcilers.updated import watch_ms
 from controlplane.state.last_tasks import ended_by_itself, has_succeeded
 from controlplane.state.shares import is_in_steps
 from controlplane.state.sidecars import arrivals
@@ -28,8 +27,6 @@ from orb.ids import Millis, ServiceKey
 from orb.lifecycle import Desired, NodeStatus, TaskState
 from orb.spec import RestartCondition
 
-DEADLINE_MS: Final = Millis(10 * 60_000)
-"""How long a release may make no progress, unless its services specify another deadline."""
 NEW_LEADER_WAITS_MS: Final = Millis(2 * 60_000)
 """A leader declares no release late for this long after the start of its term or a sleep of its
 machine: without a leader, no release could make progress. The same holds for a service whose data
@@ -114,15 +111,6 @@ def _with_dependents(
     while more := [k for k, on in waits.items() if k not in found and any(o in found for o in on)]:
         found.update(dict.fromkeys(more))
     return found
-
-
-def allowed_ms(service: Service) -> int:
-    """How long the service may make no progress. It includes the monitoring period, in which
-    nothing else happens, and the start period of its health check."""
-    rollout = service.spec.rollout
-    deadline = rollout.deadline_ms if rollout is not None else 0
-    patience = max(deadline or DEADLINE_MS, watch_ms(service), starts_within_ms(service))
-    return patience + service.spec.update.delay_ms
 
 
 def _may_be_slow(survey: Survey, service: Service) -> bool:

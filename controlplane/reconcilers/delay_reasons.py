@@ -2,13 +2,13 @@
 
 from collections.abc import Sequence
 
+from controlplane.reconcilers.allowed_time import allowed_ms
 from controlplane.reconcilers.awaited_databases import (
     why_it_does_not_start,
 )
 from controlplane.reconcilers.braked import (
     cannot_stop,
 )
-from controlplane.reconcilers.deadlines import allowed_ms
 from controlplane.reconcilers.dependencies import (
     must_release_data,
     starts_no_tasks,

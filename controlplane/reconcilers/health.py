@@ -4,8 +4,8 @@ from collections.abc import Iterator
 from enum import StrEnum
 from typing import Final
 
+from controlplane.reconcilers.allowed_time import allowed_ms
 from controlplane.reconcilers.copies import HAND_OVER_AFTER_MS
-from controlplane.reconcilers.deadlines import allowed_ms
 from controlplane.reconcilers.delay_reasons import awaited_stop, stuck_at
 from controlplane.reconcilers.fitting import allowed_nodes, finds_node
 from controlplane.reconcilers.releases import has_converged, is_settled

@@ -7,8 +7,9 @@ Nobody can pause such a rollback, and no command waits for it, so it takes no ri
 
 from collections.abc import Iterator, Sequence
 
+from controlplane.reconcilers.allowed_time import allowed_ms
 from controlplane.reconcilers.awaited_databases import unless_it_loses_one
-from controlplane.reconcilers.deadlines import allowed_ms, is_at_work, overdue
+from controlplane.reconcilers.deadlines import is_at_work, overdue
 from controlplane.reconcilers.delay_reasons import why_late
 from controlplane.reconcilers.failing import (
     RELAPSE_MS,

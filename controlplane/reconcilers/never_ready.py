@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from itertools import chain
 
-from controlplane.reconcilers.deadlines import allowed_ms
+from controlplane.reconcilers.allowed_time import allowed_ms
 from controlplane.reconcilers.replica_tasks import Place
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.updated import has_data, keeps_new_version

@@ -12,12 +12,19 @@ from controlplane.state.former_revisions import in_last_done
 from controlplane.state.last_tasks import has_succeeded
 from controlplane.state.tables import Service, State, Task
 from orb.ids import ServiceKey
+from orb.lifecycle import NodeStatus
 
 
 def replaces_server(state: State, service: Service) -> bool:
     """Whether such a service should serve, and none of its replicas has completed."""
     servers = (one for one in _replaced(state, service) if _should_serve(state, one))
     return any(not any(map(has_succeeded, _tasks(state, one))) for one in servers)
+
+
+def relieves_server(state: State, service: Service) -> bool:
+    """Whether such a service serves, and this one does not yet."""
+    is_served = any(_serves(state, one) for one in _replaced(state, service))
+    return is_served and not _serves(state, service)
 
 
 def why_none_would_serve(survey: TaskSurvey, service: Service) -> str:
@@ -57,6 +64,13 @@ def _replaced(state: State, service: Service) -> Iterator[Service]:
         old = state.services[ServiceKey(*app.key, name)]
         if any(map(taken.get, claimed_by(old))):
             yield old
+
+
+def _serves(state: State, service: Service) -> bool:
+    """A task on a silent node does not count: that may be why the service was replaced."""
+    ready = (task for task in _tasks(state, service) if task.wanted and task.ready)
+    nodes = (state.nodes.get(task.node) for task in ready if task.node is not None)
+    return any(node is not None and node.status is NodeStatus.READY for node in nodes)
 
 
 def _tasks(state: State, service: Service) -> list[Task]:

@@ -5,6 +5,7 @@ from dataclasses import replace
 from itertools import chain
 from typing import Final
 
+from controlplane.reconcilers.allowed_time import allowed_ms
 from controlplane.reconcilers.fitting import would_fit
 from controlplane.reconcilers.moving_sidecars import stays_behind
 from controlplane.reconcilers.overtaken_tasks import is_first_start, is_older, overtaken
@@ -230,7 +231,8 @@ def _in_the_way(survey: Survey, place: Place) -> list[Task]:
         return []
     if any(task.node or survey.now - task.since < PLACED_MS for task in new):
         return []
-    if not all(_has_had_its_time(survey, task) for task in old):
+    within_ms = min(HOPELESS_AFTER_MS, allowed_ms(service) // 2)  # else the repair fails first
+    if not all(_has_had_its_time(survey, task, within_ms) for task in old):
         return []
     nodes = filter(None, map(survey.node_of, old))  # only these get more room
     return old if any(would_fit(survey, place, service.revision, one, ()) for one in nodes) else []
@@ -249,13 +251,13 @@ def overtaken_by_update(survey: Survey, place: Place) -> Iterator[Task]:
             yield task
 
 
-def _has_had_its_time(survey: Survey, task: Task) -> bool:
+def _has_had_its_time(survey: Survey, task: Task, within_ms: int = HOPELESS_AFTER_MS) -> bool:
     """Never without an engine: the task may have ended, and must not outlast its stand-in."""
     node = survey.node_of(task)
     if node is not None and node.facts.trouble:
         return False
     runs = task.state is TaskState.RUNNING and _is_settled(survey, task)
-    return runs and survey.waited_ms(task.since) >= HOPELESS_AFTER_MS
+    return runs and survey.waited_ms(task.since) >= within_ms
 
 
 def _keeper(survey: Survey, place: Place) -> Task | None:

@@ -4,7 +4,8 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Final
 
-from controlplane.reconcilers.deadlines import NEW_LEADER_WAITS_MS, allowed_ms
+from controlplane.reconcilers.allowed_time import allowed_ms
+from controlplane.reconcilers.deadlines import NEW_LEADER_WAITS_MS
 from controlplane.reconcilers.dependencies import unmet
 from controlplane.reconcilers.failing import (
     FAILURES_OF_A_RELEASE_MAX,

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from typing import Final
 
-from controlplane.reconcilers.deadlines import allowed_ms
+from controlplane.reconcilers.allowed_time import allowed_ms
 from controlplane.reconcilers.failing import has_failed_with_newest
 from controlplane.reconcilers.moving_sidecars import is_in_removed
 from controlplane.reconcilers.replica_tasks import (

@@ -11,7 +11,15 @@ from controlplane.state.commands import ScaleService
 from controlplane.state.view import View
 from orb.autoscale import Autoscale
 from orb.lifecycle import Availability, ReleaseStatus, TaskState
-from orb.spec import Port, Priority, RestartCondition, RestartPolicy
+from orb.spec import (
+    Port,
+    Priority,
+    RestartCondition,
+    RestartPolicy,
+    UpdateConfig,
+    UpdateOrder,
+)
+from orb.traffic import RolloutSpec
 from orb.work import Report
 from tests.factories import a_service_key, a_service_spec, a_task_spec, a_volume, some_resources
 from tests.reconcilers.settling import failed
@@ -119,6 +127,20 @@ def test_a_task_that_never_serves_gives_its_room_to_a_repair_that_fits(priority,
     toy.run(80, 2_000)
     status = ReleaseStatus.DONE if expected else ReleaseStatus.ROLLING
     assert (toy.living(), toy.release()[1]) == (expected or waiting, status)
+
+
+def test_a_rollback_gets_that_room_before_a_short_deadline():
+    spec = replace(web(replicas=1), rollout=RolloutSpec(deadline_ms=30_000))
+    toy = Real(nodes=1)
+    toy.behaviour = lambda task: (
+        Report(task=task.id, state=TaskState.RUNNING) if task.revision == 2 else None
+    )
+    toy.apply_app(spec)
+    toy.run(10)
+    first = UpdateConfig(order=UpdateOrder.STOP_FIRST)
+    toy.apply_app(replace(spec, task=web("web:2").task, update=first))
+    toy.run(200, 2_000)
+    assert (toy.living(), toy.release()[:2]) == (["web/1@n1 r3 RUNNING"], (3, ReleaseStatus.DONE))
 
 
 @pytest.mark.parametrize(("has_served", "has_port"), [(True, True), (False, False)])

@@ -114,3 +114,22 @@ def test_so_does_one_that_sleeps():
     toy.apply_app(nowhere(PORTS))
     toy.run(30, 1_000)
     assert toy.release() == (2, ReleaseStatus.ROLLING, "")
+
+
+@pytest.mark.parametrize("mode", [Mode.GLOBAL, Mode.REPLICATED])
+@pytest.mark.parametrize("has_node", [True, False])
+def test_a_rollback_keeps_the_successor_until_the_former_service_serves(mode, has_node):
+    old, api = web("1"), replace(web("1", ports=OTHER_PORTS), name="api")
+    on_n1 = replace(old.task, placement=Placement(constraints=("node.name == n1",)))
+    shop = Quitting().apply(replace(old, mode=mode, task=on_n1), api)
+    toy = shop.toy
+    toy.apply_app(replace(web("2"), name="web2"), replace(api, task=web("hangs", ports=()).task))
+    if not has_node:
+        toy.silent.append("n1")
+    toy.run(1_500, 10_000)
+    ready = (
+        task for task in toy.state.tasks.values() if task.ready and task.node not in toy.silent
+    )
+    serving = {task.replica.service for task in ready}
+    end = (ReleaseStatus.DONE, "web") if has_node else (ReleaseStatus.PAUSED, "web2")
+    assert (toy.release()[:2], serving) == ((3, end[0]), {"api", end[1]})
