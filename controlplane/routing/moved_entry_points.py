@@ -8,6 +8,7 @@ from typing import NamedTuple
 from controlplane.routing import moved_names
 from controlplane.routing.entry_points import NO_ENTRY_POINTS, ByEntryPoint, EntryPoint, EntryPoints
 from controlplane.routing.new_paths import NewPaths, has_served
+from controlplane.routing.sleepers import wakes
 from controlplane.state import claims
 from controlplane.state.former_revisions import last_done
 from controlplane.state.indexes import served_by
@@ -125,7 +126,7 @@ class MovedEntryPoints:
             mine = (one for one in claimed_by(service) if one not in widened)
             return {one: None for one in mine if served.overlapping(one)}
         incoming = claims_of_app.incoming
-        ready = claims_of_app.whole_incoming if any(_served(state, service)) else incoming
+        ready = claims_of_app.whole_incoming if _is_up(state, service) else incoming
         taken = (
             one
             for one in claimed_by(service)
@@ -149,7 +150,7 @@ def _of_good(state: State, app: App, moves: "_Moves") -> tuple[set[str], ByEntry
     good = last_done(state, app.key, app.release)
     names = set() if good is None else {one.name for one in good.spec.services}
     old = (state.services[ServiceKey(*app.key, name)] for name in app.outgoing if name in names)
-    held = [e for one in old if any(_served(state, one)) for e in claimed_by(one)]
+    held = [e for one in old if _is_up(state, one) for e in claimed_by(one)]
     held += (e for kept in moves.kept.values() for e in kept.entry_points)
     return names, ByEntryPoint((one, True) for one in held)
 
@@ -174,7 +175,7 @@ def _claims(state: State, app: App) -> _Claims:
     waiting = _awaiting_sidecars(state, app, whole, incoming)
     whole = [one for one in whole if one.key.service not in waiting]
     return _Claims(
-        _claimed(one for one in outgoing if any(_served(state, one))),
+        _claimed(one for one in outgoing if _is_up(state, one)),
         _claimed(whole),
         _claimed(incoming),
         frozenset(one.key.service for one in whole),
@@ -267,6 +268,11 @@ def _is_whole(state: State, service: Service, revision: int | None = None) -> bo
     return bool(served) and all(served) and not is_short
 
 
+def _is_up(state: State, service: Service) -> bool:
+    """Whether a replica gets requests, or a request starts one."""
+    return any(_served(state, service)) or wakes(state, service)
+
+
 def _served(state: State, service: Service, revision: int | None = None) -> Iterator[bool]:
     """For each replica, whether it gets requests."""
     for replica in state.replicas_in(service.key):
@@ -336,7 +342,7 @@ def _widened(
     for now in entry_points_of(service.spec):
         found = had.overlapping(now)
         is_own = now not in found and any(one.name == service.spec.name for one in found.values())
-        if is_own and any(_served(state, service)):
+        if is_own and _is_up(state, service):
             yield now
 
 
@@ -359,8 +365,10 @@ def first_port(spec: ServiceSpec) -> int:
 
 
 def _answers(state: State, key: ServiceKey, port: tuple[int, str]) -> bool:
-    """Whether a task of the service gets requests at that container port."""
-    return any(
+    """Whether a task of the service gets requests at that container port, or one would start."""
+    service = state.services[key]
+    declared = ((one.target, one.protocol.name.lower()) for one in service.spec.task.ports)
+    return (wakes(state, service) and port in declared) or any(
         is_served(state, task) and any((one.container, one.protocol) == port for one in task.ports)
         for replica in state.replicas_in(key)
         for task in state.tasks_in(replica.key)

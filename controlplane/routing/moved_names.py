@@ -7,6 +7,7 @@ So are releases that start other tasks: nginx looks a name up once, and would ke
 from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
+from controlplane.routing.sleepers import wakes
 from controlplane.state.former_revisions import data_of, last_done
 from controlplane.state.tables import Service, State, Task
 from orb.ids import AppKey, ServiceKey
@@ -32,7 +33,7 @@ def moves_in(state: State, key: AppKey, ready: Callable[[ServiceKey], Sequence[T
     for name, before, old, new in moving:
         if any(task.revision == new.revision for task in ready(new.key)):
             moves.left.setdefault(old.key, set()).add(name)
-        elif ready(old.key) and changed <= {old.key, new.key}:
+        elif (ready(old.key) or wakes(state, old)) and changed <= {old.key, new.key}:
             moves.left.setdefault(new.key, set()).add(name)
             moves.kept.setdefault(old.key, (before, set()))[1].add(name)
     for service, (_, names) in moves.kept.items():  # another of several heirs is ready

@@ -7,7 +7,7 @@ from typing import Final, TypeVar
 from controlplane.state import blobs, claims
 from controlplane.state.drafts import changed
 from controlplane.state.records import TAKEN, Use
-from controlplane.state.tables import Node, Replica, Service, SpecKey, State, Task
+from controlplane.state.tables import App, Node, Replica, Service, SpecKey, State, Task
 from orb.colocation import ties_of
 from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey
 from orb.lifecycle import NodeStatus, TaskState
@@ -117,6 +117,14 @@ def drop_service(state: State, service: Service) -> None:
     _forget(state.services_of_app, service.key.owner, service.key.service)
     drop_unused_spec(state, (service.key, service.revision))
     drop_unused_spec(state, (service.key, service.opened))
+
+
+def put_app(state: State, app: App) -> None:
+    """Store an app with a new release. A removed service that returns gets its ports back."""
+    old = state.apps.get(app.key)
+    for name in () if old is None else old.outgoing:
+        touch_route(state, ServiceKey(*app.key, name))
+    state.apps[app.key] = app
 
 
 def tie(state: State, app: AppKey) -> None:

@@ -95,8 +95,7 @@ def release(
     origin: Origin = DECLARED,
 ) -> Applied:
     """Create a release, which changes all services at once. The caller has made all checks."""
-    old = state.apps.get(key)
-    number, before = _next_number(state, key, spec), current(state, key)
+    old, number, before = state.apps.get(key), _next_number(state, key, spec), current(state, key)
     earlier = None if before is None else before.spec
     restarts = release_tasks.restarted(earlier, spec, origin.restarts, state.rules)
     if origin.is_side_effect:
@@ -110,7 +109,7 @@ def release(
         failed_steps.observe_again(state, stamp, before)
     environments.have(state, stamp, key.environment)
     going, successors = still_serving(state, key, number, spec)
-    state.apps[key] = App(
+    new = App(
         key=key,
         release=number,
         created_at=stamp.now if old is None else old.created_at,
@@ -118,6 +117,7 @@ def release(
         origin="" if old is None else old.origin,
         successors=successors,
     )
+    indexes.put_app(state, new)
     made = Release(
         app=key,
         number=number,

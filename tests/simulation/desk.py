@@ -1,11 +1,12 @@
 """The leader's part of traffic in the simulation: the real routes and the real connection
 draining."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Final, Protocol
 
 from controlplane.dispatcher.connection_draining import Handover
 from controlplane.dispatcher.routes import Routes
+from controlplane.routing.derive import route_of
 from controlplane.state.tables import State, Task
 from orb.ids import NodeName, ServiceKey, TaskId
 from orb.lifecycle import Desired
@@ -81,6 +82,14 @@ class Desk:
         routes = [self.routes.of[key] for key in named]
         return parts[-1].version, routes, None if parts[0].full else gone
 
+    def stale(self) -> Iterator[str]:
+        """The routes whose ports or host names differ from those that a new leader would find."""
+        state = self._state
+        for key in state.services if self.routes.index == state.index else ():
+            kept, fresh = self.routes.of[key], route_of(state, key)
+            if fresh is not None and _entries(kept) != _entries(fresh):
+                yield f"the route of {key.app}.{key.service} is stale"
+
     def holds(self, task: Task) -> bool:
         """Whether the stop of a task is still delayed."""
         if self.routes.order.holds(task):
@@ -114,3 +123,7 @@ def _key(message: object) -> tuple[str, str, str]:
     names = ("environment", "app", "service")
     environment, app, service = (str(getattr(message, name)) for name in names)
     return environment, app, service
+
+
+def _entries(route: Route) -> object:
+    return [one for one in route.listens if one.published], route.rules, route.names

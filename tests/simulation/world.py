@@ -12,7 +12,7 @@ from orb.ids import AppKey, Millis, NodeName
 from orb.resources import Resources
 from orb.work import NodeFacts
 from tests.simulation.agents import Agent
-from tests.simulation.checks import Safety
+from tests.simulation.checks import Safety, Violated
 from tests.simulation.clockwork import Clockwork, Trace
 from tests.simulation.control import Control, Decide
 from tests.simulation.faults import Faults
@@ -108,6 +108,8 @@ class World:
     def run(self, milliseconds: int) -> None:
         """Advance the time. Raises Violated."""
         self.clockwork.run_until(Millis(self.clockwork.now + milliseconds))
+        for stale in self.control.desk.stale() if self.control.leads else ():
+            raise Violated(stale)
 
     def _released(self, task: Task, handover: Handover) -> None:
         self.requests.released(task, handover, self.control.desk.asked_at.get(task.id, 0))
