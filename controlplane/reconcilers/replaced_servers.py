@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from controlplane.reconcilers.task_survey import TaskSurvey
 from controlplane.routing.entry_points import ByEntryPoint
 from controlplane.routing.moved_entry_points import claimed_by
-from controlplane.state.former_revisions import in_last_done
+from controlplane.state.former_revisions import in_last_done, is_off
 from controlplane.state.last_tasks import has_succeeded
 from controlplane.state.tables import Service, State, Task
 from orb.ids import ServiceKey
@@ -49,7 +49,7 @@ def _should_serve(state: State, service: Service) -> bool:
     """Whether it has served and is not turned off. It may sleep or keep restarting, so that only
     the last good release tells."""
     spec = service.spec
-    if spec.is_job or not (spec.is_global or spec.replicas or spec.autoscale):
+    if spec.is_job or is_off(spec) or (spec.is_global and not state.replicas_in(service.key)):
         return False
     was_good = in_last_done(state, service) is not None
     return was_good or any(task.served_since for task in _tasks(state, service))

@@ -11,6 +11,7 @@ from typing import Final
 
 from controlplane.reconcilers.replica_tasks import repeats_work
 from controlplane.scheduler.data_nodes import home_of_group
+from controlplane.state.cordons import keeps_data_users
 from controlplane.state.finishing import is_meant_to_end
 from controlplane.state.former_revisions import earlier_spec, last_done
 from controlplane.state.homes import has_local_data
@@ -160,7 +161,7 @@ def _cannot_leave(state: State, service: Service, task: Task) -> bool:
     if suits and node.availability is not Availability.DRAINING:
         return False
     if (home := home_of_group(state, task.replica)) is not None:
-        return not suits and home == node.name  # a drained node takes the users of its data
+        return home == node.name and not (suits and keeps_data_users(state, node))
     if any(one.wanted and one.node is None for one in state.tasks_in(task.replica)):
         return True
     return not runs_once(service.spec) and (service.stops_first or bool(task.beside))

@@ -133,3 +133,8 @@ def test_a_rollback_keeps_the_successor_until_the_former_service_serves(mode, ha
     serving = {task.replica.service for task in ready}
     end = (ReleaseStatus.DONE, "web") if has_node else (ReleaseStatus.PAUSED, "web2")
     assert (toy.release()[:2], serving) == ((3, end[0]), {"api", end[1]})
+
+
+def test_a_global_service_that_never_had_a_node_is_renamed_without_a_wait():
+    shop = Quitting().apply(replace(nowhere(PORTS), name="web")).apply(nowhere(PORTS))
+    assert shop.toy.release() == (2, ReleaseStatus.DONE, "")

@@ -6,6 +6,7 @@ import pytest
 
 from controlplane.reconcilers.unhealthy import fail_together, likely_causes
 from controlplane.state.commands import ReportTasks
+from controlplane.state.cordons import IN_DRAINS_RULES
 from orb.autoscale import Autoscale
 from orb.lifecycle import Availability, Desired, ReleaseStatus, TaskState
 from orb.spec import Dependency, Placement, UpdateConfig, UpdateOrder
@@ -76,7 +77,10 @@ def test_a_database_on_a_drained_node_is_replaced_there(waiting):
     key = state.tasks[1].replica
     state.replicas[key] = replace(state.replicas[key], home="n1")
     state.nodes["n1"] = replace(state.nodes["n1"], availability=Availability.DRAINING)
+    state.rules = IN_DRAINS_RULES
     assert ended(state, 1) == [1]
+    state.rules = IN_DRAINS_RULES - 1  # it could not start there before all servers are upgraded
+    assert ended(state, 1) == []
 
 
 @pytest.mark.parametrize(
