@@ -4,10 +4,12 @@ A removed service serves until its release is done. If another one takes over it
 on the nodes, as after a rename, it must stop before that. So the successor must find a place first.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from functools import cache
 
 from controlplane.api.look import option_for
+from controlplane.api.successor_places import Places
+from controlplane.routing.sleepers import wakes
 from controlplane.state.cordons import keeps_data_users
 from controlplane.state.diffs import by_name
 from controlplane.state.former_revisions import (
@@ -21,7 +23,6 @@ from controlplane.state.former_revisions import (
 from controlplane.state.kept_databases import may_be_kept
 from controlplane.state.releases import current
 from controlplane.state.scaling import TURNED_OFF
-from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Node, Service, State, Task
 from orb.errors import Conflict
 from orb.ids import AppKey, ServiceKey
@@ -39,24 +40,23 @@ def check_successors(state: State, app: AppKey, spec: AppSpec) -> None:
     beside = {one.key.service: one.spec for one in now}
     stay = {*outgoing(state, app, state.apps[app].release + 1, spec)}
     stay.update(one.name for one in spec.services)
-    running, wanted = cache(lambda: sharers(state, beside, spec)), by_name(spec)
-    why_no_node = cache(lambda name: _why_no_node(state, wanted[name]))
+    running, places = cache(lambda: sharers(state, beside, spec)), Places(state, app, spec)
     for old in now:
         if old.key.service in stay:
             continue
         _check_kept(state, old, beside, spec)
-        tasks = list(_serving(state, old, NodeStatus.READY))
         is_braked = state.brake_since is not None
         silent = next(_serving(state, old, NodeStatus.SUSPECT), None) if is_braked else None
-        for new in successors(state, old.spec, beside, spec) if tasks or silent else ():
+        homes = _homes(state, old)
+        for new in successors(state, old.spec, beside, spec) if homes or silent else ():
             awaited = silent or (_silent_holder(state, app, spec, new) if is_braked else None)
             if awaited and (new.replicas or new.is_global):
                 why = f"{awaited.node} and most other nodes do not answer"
                 raise _refusal(state, old, new, why, "wait until they do; ")
-            if why := _why_it_cannot_start(state, old.spec, tasks, new, why_no_node):
+            if why := _why_it_cannot_start(places, old.spec, homes, new):
                 raise _refusal(state, old, new, why)
-        if tasks and len(running()) < len(beside):
-            _check_switched_on(state, old, running(), spec)
+        if homes and len(running()) < len(beside):
+            _check_switched_on(places, old, running())
 
 
 def _check_kept(
@@ -85,18 +85,16 @@ def _check_global(state: State, app: AppKey, spec: AppSpec) -> None:
             )
 
 
-def _check_switched_on(
-    state: State, old: Service, running: Mapping[str, ServiceSpec], spec: AppSpec
-) -> None:
-    """Raises Conflict if *old* stops for a service that *spec* switches on, and no node could take
+def _check_switched_on(places: Places, old: Service, running: Mapping[str, ServiceSpec]) -> None:
+    """Raises Conflict if *old* stops for a service that is switched on, and no node could take
     that. Any node counts, because it may have data of its own there."""
-    suitability = Suitability(state.nodes)
-    for new in successors(state, old.spec, running, spec):
+    state = places.state
+    for new in successors(state, old.spec, running, places.spec):
         if ServiceKey(*old.key.owner, new.name) in state.services and new.name not in running:
             reasons = [
-                _objection(suitability, new, one, is_open=_may_take(state, one))
+                places.objection(new, one, is_open=_may_take(state, one))
                 for one in state.nodes.values()
-                if suitability.suits(new.task.placement, one.name)
+                if places.suitability.suits(new.task.placement, one.name)
             ]
             if all(reasons):
                 raise _refusal(state, old, new, next(iter(reasons), "no node suits it"))
@@ -152,43 +150,31 @@ def _kept(spec: AppSpec | None, task: Task) -> tuple[str, ...]:
     return () if service is None or is_off(service) else volumes_of(service.task)
 
 
+def _homes(state: State, service: Service) -> list[tuple[int, Node | None]]:
+    """The replicas that serve, fail their check for now, or that a request would start, each with
+    its node. Those on silent nodes are down anyway."""
+    replicas = state.replicas_in(service.key)
+    tasks = (task for one in replicas for task in state.tasks_in(one.key))
+    had = (task for task in tasks if task.wanted and (task.ready or task.served_since))
+    found = [(task.replica.number, task.node) for task in had]
+    if not found and wakes(state, service):
+        found = [(1, next((one.home for one in replicas if one.key.number == 1), None))]
+    nodes = ((number, None if name is None else state.nodes.get(name)) for number, name in found)
+    return [(n, node) for n, node in nodes if node is None or node.status is NodeStatus.READY]
+
+
 def _why_it_cannot_start(
-    state: State,
-    old: ServiceSpec,
-    tasks: Iterable[Task],
-    new: ServiceSpec,
-    why_no_node: Callable[[str], str],
+    places: Places, old: ServiceSpec, homes: Iterable[tuple[int, Node | None]], new: ServiceSpec
 ) -> str:
     """Why a replica of *new* has no node, whatever else ends; empty if each has one. It needs that
     of its data, if it gets this from *old*."""
-    suitability = Suitability(state.nodes)
     if not (new.replicas or new.is_global):
         return ""
     if {*new.task.local_volumes}.isdisjoint(old.task.named_volumes):
-        return why_no_node(new.name)
-    held = [task for task in tasks if new.is_global or task.replica.number <= new.replicas]
-    homes = [state.nodes[task.node] for task in held if task.node is not None]
-    reasons = [
-        _objection(suitability, new, node, is_open=keeps_data_users(state, node)) for node in homes
-    ]
+        return places.why_no_node(new)
+    reasons = (
+        places.objection(new, node, is_open=keeps_data_users(places.state, node))
+        for number, node in homes
+        if node is not None and (new.is_global or number <= new.replicas)
+    )
     return next(filter(None, reasons), "")
-
-
-def _why_no_node(state: State, new: ServiceSpec) -> str:
-    """The objection of the first node, if all nodes have one; else empty."""
-    suitability, nodes = Suitability(state.nodes), state.nodes.values()
-    reasons = [_objection(suitability, new, node, is_open=node.schedulable) for node in nodes]
-    return reasons[0] if all(reasons) else ""
-
-
-def _objection(suitability: Suitability, new: ServiceSpec, node: Node, *, is_open: bool) -> str:
-    """Why the node takes no task of the service; empty if it may."""
-    if not is_open:
-        return f"{node.name} takes no tasks now"
-    if node.facts.disk_full:
-        return f"the disk of {node.name} is {node.facts.disk_fault}"
-    if not suitability.suits(new.task.placement, node.name):
-        return f"{node.name} does not satisfy its constraints or platform"
-    if not new.task.reservations.fits(node.facts.capacity):
-        return f"it reserves more than {node.name} has"
-    return ""

@@ -10,13 +10,16 @@ import pytest
 
 from controlplane.api.checks import check_declared, check_undo
 from controlplane.api.successors import check_successors
-from controlplane.state.commands import ApplyApp, DeleteApp, UndoRelease
+from controlplane.state.choices import ChooseReplicas
+from controlplane.state.commands import ApplyApp, DeleteApp, ReportTasks, UndoRelease
 from controlplane.state.tables import Node, State
+from orb.autoscale import Autoscale
 from orb.errors import Conflict
 from orb.ids import AppKey, Millis
 from orb.lifecycle import Availability, Desired, NodeStatus
-from orb.spec import AppSpec, Mode, Placement, Port, PublishMode, ServiceSpec, VolumeSpec
+from orb.spec import AppSpec, Mode, Placement, Port, Priority, PublishMode, ServiceSpec, VolumeSpec
 from orb.v1 import control_pb2 as pb
+from orb.work import Report
 from tests.factories import (
     a_node,
     a_service,
@@ -256,3 +259,47 @@ def test_another_app_may_have_the_data_on_a_silent_node(
         cluster.do(DeleteApp(app=AppKey("default", "tools")))
     with pytest.raises(Conflict, match="n2 and most other nodes") if is_refused else nullcontext():
         check_successors(cluster.state, SHOP, an_app("shop", "pg", "n1"))
+
+
+@pytest.mark.parametrize(
+    ("app", "changes", "is_refused"),
+    [
+        ("blog", None, True),
+        ("shop", {}, True),
+        ("shop", None, False),
+        ("shop", {"replicas": 0}, False),
+        ("shop", {"task": a_task_spec()}, False),
+        ("shop", {"priority": Priority.HIGH}, False),
+    ],
+    ids=["another app", "unchanged", "removed", "scaled to 0", "smaller", "a high priority"],
+)
+def test_the_room_of_tasks_that_stay_is_not_free_for_it(app, changes, is_refused):
+    other = a_service_spec("other", replicas=1, task=a_task_spec(needs=some_resources(cpus=40)))
+    toy = Toy(nodes=1)
+    toy.apply_app(database(), *[other] * (app == "shop"))
+    if app != "shop":
+        toy.do(ApplyApp(environment="default", spec=an_app_spec(other, name=app)))
+    toy.run(10)
+    larger = database("pg", reservations=some_resources(cpus=40))
+    others = [] if changes is None else [replace(other, **changes)]
+    refused = pytest.raises(Conflict, match=r"could not start: n1 has too little room left\n")
+    with refused if is_refused else nullcontext():
+        check_successors(toy.state, SHOP, an_app_spec(larger, *others))
+
+
+@pytest.mark.parametrize("sleeps", [True, False], ids=["sleeps", "fails its check"])
+def test_a_service_counts_although_no_task_is_ready(sleeps):
+    toy = Toy()
+    toy.apply_app(replace(database(), autoscale=Autoscale(least=0, most=1, requests=5)))
+    toy.run(60)
+    (task,) = toy.state.tasks.values()
+    if sleeps:
+        toy.do(ChooseReplicas(service=task.replica.owner, old=1, new=0))
+        toy.run(10)
+    else:
+        toy.do(ReportTasks(node=task.node, reports=(Report(task=task.id, state=task.state),)))
+    assert refusal(toy.state, database("pg", placement=ON_N2))[0] == (
+        "db would stop, and pg, which takes over from it, could not start: n1 does not satisfy "
+        "its constraints or platform"
+    )
+    check_successors(toy.state, SHOP, an_app_spec(database("pg")))
