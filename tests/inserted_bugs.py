@@ -37,6 +37,7 @@ FULL_NODES = "tests/reconcilers/test_full_nodes.py"
 BAD_CANARIES = "tests/reconcilers/test_bad_canaries.py"
 ONE_VIEW = "tests/reconcilers/test_commands_in_releases.py"
 HUNG_TASKS = "tests/reconcilers/test_hung_tasks.py"
+RENAMES = "tests/routing/test_renames.py"
 TOOLS = "tests/properties/test_tools_of_profiles.py"
 BUGS = (
     Bug(
@@ -374,6 +375,20 @@ BUGS = (
         "if suits and node.availability",
         "if node.availability",
         HUNG_TASKS,
+    ),
+    Bug(
+        "sleeper-loses-its-port",
+        "controlplane/routing/moved_entry_points.py",
+        "any(_served(state, service)) or wakes(state, service)",
+        "any(_served(state, service))",
+        RENAMES,
+    ),
+    Bug(
+        "route-stale-after-undo",
+        "controlplane/state/indexes.py",
+        "for name in () if old is None else old.outgoing:",
+        "for name in ():",
+        RENAMES,
     ),
     Bug(
         "crashes-displace-database",
