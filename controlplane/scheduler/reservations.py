@@ -15,6 +15,7 @@ from controlplane.scheduler.affinity import (
     last_served,
     request_of_next_task,
 )
+from controlplane.scheduler.coming_data_users import heirs
 from controlplane.scheduler.data_nodes import data_node
 from controlplane.scheduler.drained import follows_a_move, is_on_its_way, room_for
 from controlplane.scheduler.filters import admitted, meets_placement
@@ -217,6 +218,9 @@ def coming(state: State, demands: Demands) -> Coming:
     found |= {key: _kept_on(state, demands, key, nodes) for key, nodes in missing_members(state)}
     for key, node in arrivals(state, between):
         found[key] = {**found.get(key, {}), **_kept_on(state, demands, key, [node])}
+    for key, node in heirs(state):  # they rank like a replica that is down
+        kept = _kept_on(state, demands, key, [node])
+        found[key] = {name: replace(request, returns=True) for name, request in kept.items()}
     return found
 
 
