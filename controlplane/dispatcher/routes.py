@@ -8,8 +8,9 @@ from typing import Final
 from controlplane.dispatcher.route_messages import OLDER, Receiver, RouteMessages
 from controlplane.dispatcher.stop_order import StopOrder
 from controlplane.routing.derive import route_of, route_of_removed, target_of
-from controlplane.routing.host_certificates import wildcard_of
+from controlplane.routing.host_certificates import certificate_of, wildcard_of
 from controlplane.routing.moved_entry_points import MovedEntryPoints, is_reached
+from controlplane.state.former_revisions import app_spec_of
 from controlplane.state.tables import Service, State, Task
 from orb.ids import ServiceKey, TaskId
 from orb.logs import Logger
@@ -50,8 +51,8 @@ class Routes:
         """Services whose routes could not be derived; the next change tries again."""
         self._same_hosts: dict[ServiceKey, None] = {}
         """Services that share a host with changed rules, which must be derived again."""
-        self._with_secret: dict[ServiceKey, frozenset[str]] = {}
-        """The hosts for which each service names a secret."""
+        self._with_secret: dict[ServiceKey, frozenset[tuple[str, str, str]]] = {}
+        """The hosts and paths for which each service names a secret, with its digest."""
         self._wildcards: set[str] = set()
         """The `*` hosts of changed rules."""
         self._certificates: dict[ServiceKey, frozenset[str]] = {}
@@ -192,18 +193,25 @@ class Routes:
         rules = [() if route is None else route.rules for route in (old, new)]
         if rules[0] != rules[1]:
             for rule in (*rules[0], *rules[1]):
-                self._same_hosts.update(dict.fromkeys(self._state.hosted.get(rule.host, ())))
-                if rule.host.startswith("*"):
-                    self._wildcards.add(rule.host)
+                self._mark_host(rule.host)
 
     def _mark_hosts_with_secret(self, key: ServiceKey, service: Service | None) -> None:
         """A secret applies to the whole host also while its rule is in no route yet."""
         rules = service.spec.ingress if service else ()
-        hosts = frozenset(one.host for one in rules if one.tls not in {TLS_AUTO, TLS_OFF})
-        for host in sorted(hosts ^ self._with_secret.pop(key, frozenset())):
-            self._same_hosts.update(dict.fromkeys(self._state.hosted.get(host, ())))
-        if hosts:
-            self._with_secret[key] = hosts
+        named = frozenset(
+            (one.host, one.path, certificate_of(self._state, app_spec_of(self._state, key), one))
+            for one in rules
+            if one.tls not in {TLS_AUTO, TLS_OFF}
+        )
+        for host, _, _ in sorted(named ^ self._with_secret.pop(key, frozenset())):
+            self._mark_host(host)
+        if named:
+            self._with_secret[key] = named
+
+    def _mark_host(self, host: str) -> None:
+        self._same_hosts.update(dict.fromkeys(self._state.hosted.get(host, ())))
+        if host.startswith("*"):
+            self._wildcards.add(host)
 
     def _mark_below_wildcards(self) -> None:
         """Hosts may show the certificate of their `*` host."""

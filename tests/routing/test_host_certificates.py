@@ -82,13 +82,16 @@ def test_a_host_follows_the_secret_of_a_path_that_waits_for_its_first_task() -> 
     )
     releases = state.releases[WEB.owner]
     releases[1] = replace(releases[1], status=ReleaseStatus.DONE)
-    routes, content = Routes(state), bought()
+    routes, first, renewed = Routes(state), bought(), bought()
     assert shown(routes) == {digest_of(PAIR)}
 
-    secret = SecretSpec(name="cert", digest=digest_of(content))
-    for tls, expected in (("cert", (secret.digest, "")), (TLS_OFF, ("", "t"))):
+    for tls, content in (("cert", first), ("cert", renewed), (TLS_OFF, renewed)):
+        secret = SecretSpec(name="cert", digest=digest_of(content))
+        expected = ("", "t") if tls == TLS_OFF else (secret.digest, "")
         spec = replace(shop(replace(API, tls=tls), secrets=(secret,)), name="api")
         do(state, ApplyApp(environment="default", spec=spec, contents=(content,)))
+        routes.catch_up()
+        assert [one.certificate for one in routes.of[WEB].rules] == [expected[0]]
         do(state, *marks(state, NOW))
         routes.catch_up()
         assert [(one.certificate, one.challenge) for one in routes.of[WEB].rules] == [expected]
