@@ -267,8 +267,8 @@ class NodeNetwork:
         if not is_due and self._basis is not None and self._basis[0] is table:
             return known
         self._learned_at = now
-        found = self._log.learned(known)
-        return frozenset(name for name in found if service_of(name) in table.routes)
+        self._log.keep_learned(table.routes)
+        return frozenset(one for one in self._log.learned(known) if service_of(one) in table.routes)
 
     async def _put(self, table: Table) -> None:
         wanted = self._wanted_binds(table)

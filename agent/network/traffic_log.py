@@ -9,7 +9,7 @@ import contextlib
 import socket
 from bisect import bisect_left
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Container, Mapping, Sequence
 from itertools import islice
 from time import monotonic
 from typing import Final
@@ -114,6 +114,11 @@ class TrafficLog:
     def learned(self, known: frozenset[str]) -> frozenset[str]:
         """The backends that speak HTTP, given those *known* before."""
         return (known - self._unspoken) | self._spoken
+
+    def keep_learned(self, services: Container[ServiceKey]) -> None:
+        """Forget the protocols of other services. A new one with their name may speak another."""
+        self._spoken = frozenset(one for one in self._spoken if service_of(one) in services)
+        self._unspoken = frozenset(one for one in self._unspoken if service_of(one) in services)
 
     def add(self, line: bytes) -> None:
         """Count one request: `backend server status microseconds how-it-ended retries timeout

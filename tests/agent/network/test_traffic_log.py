@@ -277,3 +277,11 @@ def test_a_call_that_either_side_ends_at_its_deadline_is_marked_as_expired(
     log.add(b"default.shop.web.80 t1 " + end)
     plain = Traffic(service=WEB, revision=4, requests=1, errors=errors, latency_ms=counts(place))
     assert log.take({}) == (replace(plain, expired_ms=counts(place) if is_expired else ()),)
+
+
+def test_the_protocol_of_a_removed_service_is_forgotten():
+    log = a_log()
+    for name in (b"web", b"gone"):
+        log.add(b"default.shop.%b.80 t1 200 300 ---- 0" % name)
+    log.keep_learned({WEB})
+    assert log.learned(frozenset()) == {"default.shop.web.80"}
