@@ -379,8 +379,8 @@ BUGS = (
     Bug(
         "sleeper-loses-its-port",
         "controlplane/routing/moved_entry_points.py",
-        "any(_served(state, service)) or wakes(state, service)",
-        "any(_served(state, service))",
+        "if not wakes(state, service):",
+        "if True:",
         RENAMES,
     ),
     Bug(

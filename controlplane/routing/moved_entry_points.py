@@ -8,7 +8,7 @@ from typing import NamedTuple
 from controlplane.routing import moved_names
 from controlplane.routing.entry_points import NO_ENTRY_POINTS, ByEntryPoint, EntryPoint, EntryPoints
 from controlplane.routing.new_paths import NewPaths, has_served
-from controlplane.routing.sleepers import wakes
+from controlplane.routing.sleepers import lacks_node, wakes
 from controlplane.state import claims
 from controlplane.state.former_revisions import last_done
 from controlplane.state.indexes import served_by
@@ -270,7 +270,23 @@ def _is_whole(state: State, service: Service, revision: int | None = None) -> bo
 
 def _is_up(state: State, service: Service) -> bool:
     """Whether a replica gets requests, or a request starts one."""
-    return any(_served(state, service)) or wakes(state, service)
+    return any(_served(state, service)) or _will_start(state, service, _heirs(state, service))
+
+
+def _will_start(state: State, service: Service, heirs: Iterable[Service]) -> bool:
+    """Whether it wakes. While it has no node, one of its *heirs* that serves is the better one."""
+    if not wakes(state, service):
+        return False
+    return not (lacks_node(state, service) and any(any(_served(state, one)) for one in heirs))
+
+
+def _heirs(state: State, service: Service) -> Iterator[Service]:
+    """The other services of its app that claim one of its entry points."""
+    app, mine = service.key.owner, _claimed([service])
+    for name in state.services_of_app[app]:
+        other = state.services[ServiceKey(*app, name)]
+        if other is not service and any(map(mine.overlapping, claimed_by(other))):
+            yield other
 
 
 def _served(state: State, service: Service, revision: int | None = None) -> Iterator[bool]:
@@ -328,7 +344,7 @@ def _moves(state: State, key: AppKey) -> _Moves:
         if not others or _is_whole(state, service, service.revision):
             continue
         for now, before, spec in others:
-            if _answers(state, ServiceKey(*key, spec.name), entry_points_of(spec)[before]):
+            if _answers(state, ServiceKey(*key, spec.name), entry_points_of(spec)[before], service):
                 moves.left.setdefault(name, {})[now] = None
                 kept = moves.kept.setdefault(spec.name, Kept(good.spec, spec, {}))
                 kept.entry_points[before] = None
@@ -364,11 +380,11 @@ def first_port(spec: ServiceSpec) -> int:
     return next((port.target for port in spec.task.ports if port.protocol is Protocol.TCP), 0)
 
 
-def _answers(state: State, key: ServiceKey, port: tuple[int, str]) -> bool:
+def _answers(state: State, key: ServiceKey, port: tuple[int, str], heir: Service) -> bool:
     """Whether a task of the service gets requests at that container port, or one would start."""
     service = state.services[key]
     declared = ((one.target, one.protocol.name.lower()) for one in service.spec.task.ports)
-    return (wakes(state, service) and port in declared) or any(
+    return (_will_start(state, service, [heir]) and port in declared) or any(
         is_served(state, task) and any((one.container, one.protocol) == port for one in task.ports)
         for replica in state.replicas_in(key)
         for task in state.tasks_in(replica.key)

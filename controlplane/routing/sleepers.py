@@ -13,3 +13,9 @@ def wakes(state: State, service: Service) -> bool:
         if ended and ended_by_itself(ended[-1]):
             return False
     return True
+
+
+def lacks_node(state: State, service: Service) -> bool:
+    """Whether it should have a replica, and no node has one of its tasks."""
+    tasks = (task for one in state.replicas_in(service.key) for task in state.tasks_in(one.key))
+    return bool(service.spec.replicas) and not any(task.wanted and task.node for task in tasks)

@@ -6,10 +6,10 @@ import pytest
 
 from controlplane.dispatcher.routes import Routes
 from controlplane.state.choices import ChooseReplicas
-from controlplane.state.commands import ApplyApp, UndoRelease
+from controlplane.state.commands import ApplyApp, StopTasks, UndoRelease
 from orb.autoscale import Autoscale
 from orb.ids import AppKey
-from orb.lifecycle import TaskState
+from orb.lifecycle import Availability, TaskState
 from orb.spec import Port
 from orb.traffic import Ingress
 from orb.work import BoundPort, Report
@@ -17,6 +17,7 @@ from tests.factories import a_service_key, a_service_spec, a_task_spec, an_app_s
 from tests.reconcilers.settling import Toy, failed
 from tests.routing.test_moved_names import service
 
+BOUND = (BoundPort(container=80, host=32_000, address=""),)
 TO_ZERO = Autoscale(least=0, most=2, requests=5)
 
 
@@ -70,11 +71,28 @@ def test_it_keeps_them_while_it_sleeps_and_starts(after):
 
 def test_a_ready_successor_gets_them():
     shop = Shop(SITE)
-    ports = (BoundPort(container=80, host=32_000, protocol="tcp", address=""),)
     shop.toy.behaviour = lambda task: Report(
-        task=task.id, state=TaskState.RUNNING, ready=True, ports=ports
+        task=task.id, state=TaskState.RUNNING, ready=True, ports=BOUND
     )
     assert shop.owners() == ["site"] * 3
+
+
+@pytest.mark.parametrize("others", [[], [STAYING]], ids=["a rename", "both stay"])
+def test_so_does_a_partly_ready_one_if_the_sleeper_finds_no_node(others):
+    shop = Shop(replace(SITE, replicas=2), *others)
+    toy = shop.toy
+    toy.run(2)
+    for name in toy.state.nodes:
+        toy.set_availability(name, Availability.DRAINING)
+    if others:  # the release has started it
+        (task,) = (t for t in toy.state.tasks.values() if t.wanted and t.replica.service == "web")
+        toy.do(StopTasks(tasks=(task.id,), reason="preempted"))
+    shop.wake()
+    assert shop.owners()[:2] == ["web", "web"]
+    toy.behaviour = lambda task: Report(
+        task=task.id, state=TaskState.RUNNING, ready=task.replica.number == 1, ports=BOUND
+    )
+    assert shop.owners()[:2] == ["site", "site"]
 
 
 def test_so_does_any_successor_if_it_fails_to_start():
