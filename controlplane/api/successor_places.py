@@ -1,9 +1,12 @@
 """Whether a node could take a service of a manifest that has not been applied yet."""
 
+from collections.abc import Container
+
 from controlplane.state.diffs import by_name
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Node, State, Task
-from orb.ids import AppKey
+from orb.colocation import ties_of
+from orb.ids import AppKey, NodeName
 from orb.resources import Resources
 from orb.spec import AppSpec, ServiceSpec
 
@@ -14,8 +17,8 @@ class Places:
     def __init__(self, state: State, app: AppKey, spec: AppSpec) -> None:
         self.state, self.spec, self.suitability = state, spec, Suitability(state.nodes)
         self._app, self._wanted = app, by_name(spec)
-        self._priority = max((one.priority for one in spec.services), default=0)
-        """Services that must be on one node share the highest of their priorities."""
+        self._ties = ties_of(spec.services)
+        self._promised: dict[NodeName, dict[str, Resources]] = {}
         self._why_no_node: dict[str, str] = {}
 
     def why_no_node(self, new: ServiceSpec) -> str:
@@ -38,23 +41,40 @@ class Places:
         needs = new.task.reservations
         if not needs.fits(node.facts.capacity):
             return f"it reserves more than {node.name} has"
-        if not needs.fits(node.facts.capacity - self._held(node)):
+        if not needs.fits(node.facts.capacity - self._held(node, new)):
             return f"{node.name} has too little room left"
         return ""
 
-    def _held(self, node: Node) -> Resources:
-        """What the tasks reserve that stay on the node, and that the app could not displace."""
-        staying = (task for task in self.state.tasks_at(node.name) if self._stays(task))
-        firm = (task for task in staying if task.priority >= self._priority)
-        return sum((self.state.spec_of(task).reservations for task in firm), Resources())
+    def promise(self, new: ServiceSpec, node: Node) -> None:
+        """Count the service on the node from now on."""
+        self._promised.setdefault(node.name, {})[new.name] = new.task.reservations
 
-    def _stays(self, task: Task) -> bool:
-        service = self.state.services.get(task.replica.owner)
+    def _held(self, node: Node, new: ServiceSpec) -> Resources:
+        """What other successors reserve on the node, and the tasks that *new* cannot displace."""
+        ties = self._ties
+        tied = ties.related_services(new.name) if ties is not None and new.name in ties else ()
+        priority = max(self._wanted[name].priority for name in (new.name, *tied))
+        firm = (task for task in self.state.tasks_at(node.name) if task.priority >= priority)
+        others = {**self._promised.get(node.name, {}), new.name: Resources()}
+        kept = (self._kept_by(one) for one in firm if not self._is_of(one, others))
+        return sum((*kept, *others.values()), Resources())
+
+    def _is_of(self, task: Task, services: Container[str]) -> bool:
+        return task.replica.owner.owner == self._app and task.replica.service in services
+
+    def _kept_by(self, task: Task) -> Resources:
+        """The room that the task or the next one of its replica will have on its node."""
+        service, had = self.state.services.get(task.replica.owner), self.state.spec_of(task)
         if not task.wanted or service is None or service.spec.is_job:
-            return False
+            return Resources()
         if service.key.owner != self._app:
-            return True
+            return had.reservations
         wanted = self._wanted.get(service.key.service)
-        if wanted is None or not wanted.task.runs_as(self.state.spec_of(task)):
-            return False
-        return wanted.is_global or task.replica.number <= wanted.replicas
+        if wanted is None or not (wanted.is_global or task.replica.number <= wanted.replicas):
+            return Resources()
+        spec = wanted.task
+        has_data = spec.local_volumes and spec.local_volumes == had.local_volumes
+        is_bound = has_data or self.suitability.count(spec.placement, 2) < 2
+        stays = spec.runs_as(had) or (is_bound and spec.placement == had.placement)
+        is_smaller = spec.reservations.fits(had.reservations)
+        return (spec if is_smaller else had).reservations if stays else Resources()

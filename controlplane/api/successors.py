@@ -172,9 +172,9 @@ def _why_it_cannot_start(
         return ""
     if {*new.task.local_volumes}.isdisjoint(old.task.named_volumes):
         return places.why_no_node(new)
-    reasons = (
-        places.objection(new, node, is_open=keeps_data_users(places.state, node))
-        for number, node in homes
-        if node is not None and (new.is_global or number <= new.replicas)
-    )
-    return next(filter(None, reasons), "")
+    for number, node in homes:
+        if node is not None and (new.is_global or number <= new.replicas):
+            if why := places.objection(new, node, is_open=keeps_data_users(places.state, node)):
+                return why
+            places.promise(new, node)
+    return ""

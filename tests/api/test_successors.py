@@ -269,9 +269,10 @@ def test_another_app_may_have_the_data_on_a_silent_node(
         ("shop", None, False),
         ("shop", {"replicas": 0}, False),
         ("shop", {"task": a_task_spec()}, False),
-        ("shop", {"priority": Priority.HIGH}, False),
+        ("shop", {"priority": Priority.HIGH}, True),
+        ("shop", {"task": a_task_spec(image="new", needs=some_resources(cpus=50))}, True),
     ],
-    ids=["another app", "unchanged", "removed", "scaled to 0", "smaller", "a high priority"],
+    ids=["another app", "unchanged", "removed", "scaled to 0", "smaller", "raised", "updated"],
 )
 def test_the_room_of_tasks_that_stay_is_not_free_for_it(app, changes, is_refused):
     other = a_service_spec("other", replicas=1, task=a_task_spec(needs=some_resources(cpus=40)))
@@ -303,3 +304,16 @@ def test_a_service_counts_although_no_task_is_ready(sleeps):
         "its constraints or platform"
     )
     check_successors(toy.state, SHOP, an_app_spec(database("pg")))
+
+
+@pytest.mark.parametrize("priority", [Priority.NORMAL, Priority.HIGH])
+def test_a_successor_may_displace_others_but_not_another_successor(priority):
+    toy = Toy(nodes=1)
+    other = a_service_spec("other", replicas=1, task=a_task_spec(needs=some_resources(cpus=40)))
+    toy.apply_app(database(), database("cache", "keys"), other)
+    toy.run(10)
+    needs = some_resources(cpus=40)
+    pg = replace(database("pg", reservations=needs), priority=Priority.HIGH)
+    check_successors(toy.state, SHOP, an_app_spec(pg, other))
+    redis = replace(database("redis", "keys", reservations=needs), priority=priority)
+    assert refusal(toy.state, pg, redis)[0].endswith("n1 has too little room left")
