@@ -18,7 +18,7 @@ from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.updated import shows_update
 from controlplane.state.commands import ReapReplicas, ReapTasks
 from controlplane.state.finishing import is_meant_to_end
-from controlplane.state.former_revisions import good_revisions, left_by_rollback
+from controlplane.state.former_revisions import data_of, good_revisions, left_by_rollback
 from controlplane.state.last_tasks import has_completed_work, has_succeeded, without_outlived
 from controlplane.state.replicas import BEGINS_ANEW_RULES
 from controlplane.state.shares import is_in_steps
@@ -113,12 +113,25 @@ def _is_remembered(survey: Survey, place: Place) -> bool:
     if survey.keeps(place.service, place.replica) or _awaits_load_with_data(survey, place):
         return True
     spec, home = place.service.spec, place.replica.home
-    if _is_readable(survey, place) or _may_return_as_it_was(survey, place):
+    if (
+        _is_readable(survey, place)
+        or _may_return_as_it_was(survey, place)
+        or _sleeps(survey, place)
+    ):
         return True
     is_of_use = place.service.is_stateful or (
         spec.is_global and _records_completed_work(survey, place)
     )
     return is_of_use and home is not None and home in survey.state.nodes
+
+
+def _sleeps(survey: Survey, place: Place) -> bool:
+    """Whether it is the last replica of a service without data that a request would start. Its task
+    keeps the spec that serves beside the next version, also after its node has been removed."""
+    spec = place.service.spec
+    if spec.autoscale is None or place.number > 1 or survey.state.rules < BEGINS_ANEW_RULES:
+        return False
+    return bool(place.ended) and place.replica.home is None and not data_of(spec.task)
 
 
 def _awaits_load_with_data(survey: Survey, place: Place) -> bool:

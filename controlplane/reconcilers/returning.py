@@ -32,6 +32,8 @@ from orb.sidecars import is_autoscaled
 
 TRIES: Final = 2
 """An old revision that failed this often in a row before it was ready makes way for the new."""
+WAKES_MS: Final = Millis(10_000)
+"""How long the new version of a service that slept may start before the old one does too."""
 
 
 def returns_to(
@@ -50,7 +52,7 @@ def returns_to(
     is_beside = _is_beside(state, place, revision, now)
     is_needed = is_beside and bool(place.wanted) and has_failed_canary(place.service, status)
     is_left = _has_left_withdrawn(state, place) and not has_data(state, place.service, revision)
-    if is_needed or is_left:
+    if is_needed or is_left or _wakes_in_vain(place, revision, status, now):
         return True
     gone = [task for task in place.ended if task.revision == revision]
     is_plain = status is ReleaseStatus.ROLLING and not is_in_steps(place.service)
@@ -72,6 +74,23 @@ def returns_to(
             return is_beside or not place.wanted or (is_paused and _only_waited_beside(place, last))
         return may_return and place.ended[-1] is not last  # they take turns until one can start
     return is_beside or may_return
+
+
+def _wakes_in_vain(place: Place, revision: int, status: ReleaseStatus, now: Millis) -> bool:
+    """Whether the release has woken the service, and its version does not serve soon. Requests
+    would wait for it. The older *revision* does not start at once: it might take the only room."""
+    service = place.service
+    may_sleep = service.spec.autoscale is not None and service.spec.autoscale.may_be_none
+    if not may_sleep or service.stops_first or is_in_steps(service) or place.number > 1:
+        return False
+    tasks = (*place.wanted, *place.stopping, *place.ended)
+    new = [task for task in tasks if task.revision == service.revision]
+    if not new or any(task.served_since for task in new):
+        return False
+    is_late = status is not ReleaseStatus.ROLLING or now - new[0].created_at >= WAKES_MS
+    has_failed = any(map(ended_by_itself, new))
+    gone = [task for task in place.ended if task.revision == revision]
+    return (is_late or has_failed) and not cannot_start(gone)
 
 
 def _only_waited_beside(place: Place, old: Task) -> bool:
