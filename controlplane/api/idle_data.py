@@ -116,7 +116,9 @@ def _of_kept_replicas(look: Look, node: Node) -> Iterator[ServiceKey]:
         service = state.services.get(key.owner)
         if service is None or service.spec.is_global or not _is_idle(look, service, key):
             continue
-        has_folders = state.replicas[key].bound == node.name and database_folders(service.spec.task)
+        sleeps = service.spec.autoscale and not service.spec.replicas  # it shows no move yet
+        is_of_value = sleeps or database_folders(service.spec.task)
+        has_folders = state.replicas[key].bound == node.name and is_of_value
         if has_folders or homes.data_home(state, key) == node.name:
             yield key.owner
 

@@ -6,8 +6,8 @@ from contextlib import suppress
 from typing import Final
 
 from controlplane.api.look import Look
-from controlplane.api.nodes import with_last_image
 from controlplane.api.reading import Parts, Reading
+from controlplane.api.sleepers import with_last_image
 from controlplane.dispatcher import logins
 from controlplane.dispatcher.image_questions import REGISTRY_WITHIN_S, Answer
 from controlplane.dispatcher.image_transfers import SourceFailed, is_loaded, words_of

@@ -1,7 +1,7 @@
 """Views of nodes, with what a drain waits for and why tasks cannot leave."""
 
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Container, Iterator, Mapping, Sequence
 from typing import Final
 
 from controlplane.api.closed_databases import kept_on
@@ -10,6 +10,7 @@ from controlplane.api.late_moves import why_they_stay
 from controlplane.api.look import Filter, Look, amounts, option_for
 from controlplane.api.mesh import mesh_of, why_without_blocks
 from controlplane.api.moving_databases import moves
+from controlplane.api.sleepers import with_last_image, with_last_node
 from controlplane.api.tied_tasks import data_owners, is_tied, returning_to
 from controlplane.api.traffic import troubles_of_node
 from controlplane.api.unreached_nodes import unreached_nodes
@@ -23,14 +24,12 @@ from controlplane.reconcilers.drain import (
     why_successor_fails,
 )
 from controlplane.reconcilers.replicas import kept_as_surplus
-from controlplane.scheduler.process_nodes import PROCESSES
 from controlplane.state import colocation
 from controlplane.state.kept_databases import kept_replicas
 from controlplane.state.scaling import TURNED_OFF
 from controlplane.state.tables import Node, State, Task
 from orb.cluster import Amounts, NodeView
 from orb.ids import ReplicaKey, ServiceKey
-from orb.images import is_identity
 from orb.lifecycle import Availability, NodeStatus, TaskState
 from orb.resources import Resources
 from orb.spec import DEFAULT_ENVIRONMENT
@@ -148,24 +147,6 @@ def _is_spare(state: State, key: ReplicaKey) -> bool:
     return key.number > max(1, state.services[key.owner].spec.replicas)
 
 
-def with_last_image(look: Look, node: Node) -> Iterator[ServiceKey]:
-    """The idle services whose image may leave with the node: no task takes it to another one."""
-    state = look.state
-    if node.facts.runtime == PROCESSES:  # it has no images
-        return
-    for key, service in state.services.items():
-        pin = service.spec.task.container.image_digest
-        if service.spec.replicas or service.spec.is_global or not is_identity(pin):
-            continue
-        made = (task for task in state.tasks_in(ReplicaKey(*key, 1)) if task.container_id)
-        ran = [task.node for task in made if state.spec_of(task).container.image_digest == pin]
-        copies = look.image_holders.get(pin, ())
-        holders = [state.nodes[name] for name in (*ran, *copies) if name and name in state.nodes]
-        may_have_it = not copies or node.name in (*ran, *copies)  # a new leader knows no copies
-        if may_have_it and all(one.availability is Availability.DRAINING for one in holders):
-            yield key
-
-
 def _turned_off_with_image(look: Look, node: Node) -> Iterator[str]:
     """The services that a person has scaled to 0, and whose image may leave with a draining node.
     They do not start by themselves, so they are no obstacle."""
@@ -213,14 +194,7 @@ def obstacles(look: Look, node: Node) -> Iterator[str]:
             f"its bound folders to one. Or `orbctl uncordon {node.name}` starts it again"
         )
     yield from _failed_elsewhere(look, node)
-    with_data = {key.owner for key in needed}  # they cannot start on another node anyway
-    waking = (key for key in with_last_image(look, node) if look.state.services[key].spec.autoscale)
-    if idle := [key for key in waking if key not in with_data]:
-        yield (
-            "no registry, and no other node as far as is known, has the image of "
-            f"{listed([f'{key.app}.{key.service}' for key in idle])}, which has no replica now: "
-            f"{_scaling(look, dict.fromkeys(idle, 1))} copies it"
-        )
+    yield from _of_sleepers(look, node, {key.owner for key in needed})
     yield from _held_by_brake(look, node)
     yield from kept_on(look, node.name)
     yield from _held_by_engine(look, node, tied)
@@ -230,6 +204,19 @@ def obstacles(look: Look, node: Node) -> Iterator[str]:
         for names, why in _by_reason(waits):
             yield f"no other node takes {names}: {why}"
     yield from _held_by_tasks(look, [task for task in movable if task.replica not in waits])
+
+
+def _of_sleepers(look: Look, node: Node, with_data: Container[ServiceKey]) -> Iterator[str]:
+    """What services without a replica would lack. Those *with_data* need the node anyway."""
+    if bound := [full_name(key) for key in with_last_node(look, node) if key not in with_data]:
+        yield f"no other node could wake {listed(bound)}, which has no replica now"
+    waking = (key for key in with_last_image(look, node) if look.state.services[key].spec.autoscale)
+    if idle := [key for key in waking if key not in with_data]:
+        yield (
+            "no registry, and no other node as far as is known, has the image of "
+            f"{listed([f'{key.app}.{key.service}' for key in idle])}, which has no replica now: "
+            f"{_scaling(look, dict.fromkeys(idle, 1))} copies it"
+        )
 
 
 def _volumes(look: Look, node: Node, bound: Sequence[ReplicaKey]) -> str:

@@ -8,6 +8,7 @@ from controlplane.api.closed_databases import shows_ready
 from controlplane.api.look import Filter, Look, option_for, reported
 from controlplane.api.paused_services import why_down_in_pause
 from controlplane.api.replicas import message_of
+from controlplane.api.sleepers import why_no_node_wakes
 from controlplane.api.traffic import (
     is_published,
     published_views,
@@ -247,14 +248,17 @@ def is_in_trouble(view: ServiceView) -> bool:
 
 
 def why_it_cannot_wake(look: Look, view: ServiceView) -> str:
-    """Why autoscaling may not give a sleeping service a replica after a recovery; else empty."""
+    """Why a request would not start a service that sleeps; else empty."""
     key = ServiceKey(view.environment, view.app, view.name)
-    service = look.state.services.get(key) if look.why_data_waits and not view.desired else None
+    service = look.state.services.get(key) if not view.desired else None
     if service is None or service.spec.autoscale is None:
         return ""
     _, most = bounds_at(service.spec.autoscale, look.now)
-    if not most or most_after_recovery(look.state, service) != 0:
+    if not most:
         return ""
+    if not look.why_data_waits or most_after_recovery(look.state, service) != 0:
+        why = why_no_node_wakes(look, service)
+        return why and f"it cannot wake, so its requests would fail: {why}"
     return (
         f"it cannot wake: after the recovery, its first replica {look.why_data_waits}; "
         f"{MAY_START_EMPTY}"

@@ -10,10 +10,11 @@ from typing import Final
 from controlplane.state import choices, events, indexes, own_copies, replicas, unclear_copies
 from controlplane.state.choices import Choice, ChooseReplicas
 from controlplane.state.commands import Answer, Applied, Refused
-from controlplane.state.former_revisions import is_outgoing
+from controlplane.state.former_revisions import data_of, is_outgoing
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import Release, Service, State
 from orb.autoscale import Lag
+from orb.colocation import joined_by
 from orb.data_folders import runs_alone
 from orb.ids import AppKey, ServiceKey
 from orb.placeholders import has_common_host_name
@@ -330,6 +331,8 @@ def why_one_stays(spec: ServiceSpec, followers: Sequence[str] = ()) -> str:
         return f"{', '.join(followers)} cannot run without it"
     if container.networking.mode or any(port.mode is not PublishMode.INGRESS for port in ports):
         return "it is asked past the proxies, which could not start it again"
+    if joined_by(container) and (data_of(spec.task) or spec.task.placement.constraints):
+        return "the service that it joins could move to a node where it cannot run"
     if any(one.ipv4_address or one.ipv6_address for one in container.networking.endpoints):
         return "requests to its fixed address pass no proxy"
     if any(port.protocol is not Protocol.TCP for port in ports):

@@ -1,0 +1,95 @@
+"""An operator learns that a service could not wake, before a request does."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.api.idle_data import with_idle_data
+from controlplane.api.look import Filter
+from controlplane.api.nodes import obstacles
+from controlplane.api.status import status
+from controlplane.state.choices import ChooseReplicas
+from controlplane.state.commands import ApplyApp, SetLabels
+from controlplane.state.scaling import why_one_stays
+from orb.autoscale import Autoscale
+from orb.lifecycle import Availability
+from orb.spec import Mount, MountKind, Placement, Port, Priority
+from tests.api.looks import a_look
+from tests.factories import (
+    a_service_key,
+    a_service_spec,
+    a_task_spec,
+    a_volume,
+    an_app_spec,
+    some_resources,
+)
+from tests.reconcilers.test_joiners import Real
+
+NEEDS = some_resources(cpus=40)
+ON_N1 = Placement(constraints=("node.name == n1",))
+
+
+def web(priority=Priority.NORMAL, **changes):
+    task = a_task_spec(needs=NEEDS, ports=(Port(target=80),), **changes)
+    spec = a_service_spec(replicas=1, task=task)
+    return replace(spec, priority=priority, autoscale=Autoscale(least=0, most=1, requests=5))
+
+
+def asleep(spec):
+    toy = Real(nodes=2)
+    toy.apply_app(spec)
+    toy.run(40, 2_000)
+    assert toy.where("web/1") == ["n1"]
+    toy.do(ChooseReplicas(service=a_service_key(), old=1, new=0))
+    toy.run(10)
+    return toy
+
+
+def look_at(toy):
+    return replace(a_look(toy.state), now=toy.now)
+
+
+@pytest.mark.parametrize(
+    ("spec", "is_named"),
+    [
+        (web(mounts=(a_volume(),)), True),
+        (web(Priority.HIGH, mounts=(a_volume(),)), False),
+        (web(), False),
+    ],
+    ids=["its data is there", "it may displace others", "another node has room"],
+)
+def test_status_says_that_others_have_taken_its_room(spec, is_named):
+    toy = asleep(spec)
+    assert status(look_at(toy), Filter()).problems == ()
+    other = a_service_spec("other", replicas=1, task=a_task_spec(needs=NEEDS, placement=ON_N1))
+    toy.do(ApplyApp(environment="default", spec=an_app_spec(other, name="blog")))
+    toy.run(10)
+    problem = "shop.web: it cannot wake, so its requests would fail: n1 has too little room left"
+    assert status(look_at(toy), Filter()).problems == (problem,) * is_named
+
+
+def test_a_drain_names_it_until_another_node_suits_it():
+    toy = asleep(web(placement=Placement(constraints=("node.labels.slow != yes",))))
+    toy.set_availability("n1", Availability.DRAINING)
+    found = []
+    for slow in ("yes", "no"):
+        toy.do(SetLabels(node="n2", labels={"slow": slow}))
+        found.append(list(obstacles(look_at(toy), toy.state.nodes["n1"])))
+    assert found == [["no other node could wake shop.web, which has no replica now"], []]
+
+
+def test_a_drain_warns_of_its_bound_folder():
+    toy = asleep(web(mounts=(Mount(kind=MountKind.BIND, source="/srv/files", target="/files"),)))
+    toy.set_availability("n1", Availability.DRAINING)
+    assert with_idle_data(look_at(toy), toy.state.nodes["n1"]) == [a_service_key()]
+
+
+@pytest.mark.parametrize(
+    ("changes", "stays"),
+    [({"mounts": (a_volume(),)}, True), ({"placement": ON_N1}, True), ({}, False)],
+)
+def test_a_sidecar_that_could_not_follow_its_service_does_not_sleep(changes, stays):
+    spec = web(**changes)
+    container = replace(spec.task.container, volumes_from=("main",))
+    spec = replace(spec, task=replace(spec.task, container=container))
+    assert bool(why_one_stays(spec)) is stays
