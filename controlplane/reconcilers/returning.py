@@ -87,10 +87,11 @@ def _wakes_in_vain(place: Place, revision: int, status: ReleaseStatus, now: Mill
     new = [task for task in tasks if task.revision == service.revision]
     if not new or any(task.served_since for task in new):
         return False
-    is_late = status is not ReleaseStatus.ROLLING or now - new[0].created_at >= WAKES_MS
-    has_failed = any(map(ended_by_itself, new))
+    is_late = (
+        status is not ReleaseStatus.ROLLING or now - min(one.created_at for one in new) >= WAKES_MS
+    )
     gone = [task for task in place.ended if task.revision == revision]
-    return (is_late or has_failed) and not cannot_start(gone)
+    return is_late and not cannot_start(gone)
 
 
 def _only_waited_beside(place: Place, old: Task) -> bool:

@@ -12,6 +12,7 @@ from orb.spec import FailureAction, Port, UpdateConfig
 from orb.traffic import RolloutSpec
 from orb.work import Report
 from tests.factories import a_service_key, a_service_spec, a_task_spec, some_resources
+from tests.reconcilers.settling import failed, runs_well
 from tests.reconcilers.test_joiners import Real
 from tests.reconcilers.test_steps import CANARY
 
@@ -61,6 +62,16 @@ def test_it_does_not_take_the_only_room_from_a_good_one():
     toy.apply_app(web("new"))
     toy.run(60, 1_000)
     assert (serving(toy), toy.release()[1]) == (["new"], ReleaseStatus.DONE)
+
+
+def test_nor_from_one_that_crashes_once():
+    toy = asleep(web("old"), nodes=1)
+    toy.behaviour = failed
+    toy.apply_app(web("new"))
+    toy.settle()
+    toy.behaviour = runs_well
+    toy.run(90, 1_000)
+    assert (serving(toy), toy.release()[:2]) == (["new"], (2, ReleaseStatus.DONE))
 
 
 def test_it_serves_beside_a_canary_also_after_its_last_node_was_removed():
