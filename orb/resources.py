@@ -9,7 +9,8 @@ from typing import cast
 class Resources:
     """CPU in thousandths of a core, memory in bytes, devices by kind (`gpu`, `nvidia.com/gpu`, …).
 
-    No amount is negative. A kind with the count 0 is omitted, so equal amounts compare equal.
+    Only a difference can be negative. A kind with the count 0 is omitted, so equal amounts compare
+    equal.
     """
 
     milli_cpus: int = 0
@@ -30,6 +31,15 @@ class Resources:
             _sum(self.devices, other.devices, -1)
             if self.devices or other.devices
             else self.devices,
+        )
+
+    def at_most(self, other: "Resources") -> "Resources":
+        """The smaller amount of each resource."""
+        both = ((kind, min(n, other.devices.get(kind, 0))) for kind, n in self.devices.items())
+        return _made(
+            min(self.milli_cpus, other.milli_cpus),
+            min(self.memory_bytes, other.memory_bytes),
+            {kind: count for kind, count in both if count},
         )
 
     def fits(self, room: "Resources") -> bool:

@@ -3,12 +3,13 @@
 from collections.abc import Container
 
 from controlplane.state.diffs import by_name
+from controlplane.state.last_tasks import runs_once
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Node, State, Task
 from orb.colocation import ties_of
 from orb.ids import AppKey, NodeName
 from orb.resources import Resources
-from orb.spec import AppSpec, ServiceSpec
+from orb.spec import AppSpec, Condition, ServiceSpec
 
 
 class Places:
@@ -46,8 +47,14 @@ class Places:
         return ""
 
     def promise(self, new: ServiceSpec, node: Node) -> None:
-        """Count the service on the node from now on."""
-        self._promised.setdefault(node.name, {})[new.name] = new.task.reservations
+        """Count the service on the node from now on, unless it ends before others start."""
+        if not self._ends(new):
+            self._promised.setdefault(node.name, {})[new.name] = new.task.reservations
+
+    def _ends(self, new: ServiceSpec) -> bool:
+        needs = (need for one in self.spec.services for need in one.depends_on)
+        is_awaited = any((n.service, n.condition) == (new.name, Condition.COMPLETED) for n in needs)
+        return is_awaited or new.is_job or runs_once(new)
 
     def _held(self, node: Node, new: ServiceSpec) -> Resources:
         """What other successors reserve on the node, and the tasks that *new* cannot displace."""
@@ -55,7 +62,8 @@ class Places:
         tied = ties.related_services(new.name) if ties is not None and new.name in ties else ()
         priority = max(self._wanted[name].priority for name in (new.name, *tied))
         firm = (task for task in self.state.tasks_at(node.name) if task.priority >= priority)
-        others = {**self._promised.get(node.name, {}), new.name: Resources()}
+        promised = {} if self._ends(new) else self._promised.get(node.name, {})
+        others = {**promised, new.name: Resources()}
         kept = (self._kept_by(one) for one in firm if not self._is_of(one, others))
         return sum((*kept, *others.values()), Resources())
 
@@ -76,5 +84,4 @@ class Places:
         has_data = spec.local_volumes and spec.local_volumes == had.local_volumes
         is_bound = has_data or self.suitability.count(spec.placement, 2) < 2
         stays = spec.runs_as(had) or (is_bound and spec.placement == had.placement)
-        is_smaller = spec.reservations.fits(had.reservations)
-        return (spec if is_smaller else had).reservations if stays else Resources()
+        return had.reservations.at_most(spec.reservations) if stays else Resources()

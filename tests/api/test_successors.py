@@ -17,7 +17,18 @@ from orb.autoscale import Autoscale
 from orb.errors import Conflict
 from orb.ids import AppKey, Millis
 from orb.lifecycle import Availability, Desired, NodeStatus
-from orb.spec import AppSpec, Mode, Placement, Port, Priority, PublishMode, ServiceSpec, VolumeSpec
+from orb.spec import (
+    AppSpec,
+    Condition,
+    Dependency,
+    Mode,
+    Placement,
+    Port,
+    Priority,
+    PublishMode,
+    ServiceSpec,
+    VolumeSpec,
+)
 from orb.v1 import control_pb2 as pb
 from orb.work import Report
 from tests.factories import (
@@ -271,8 +282,18 @@ def test_another_app_may_have_the_data_on_a_silent_node(
         ("shop", {"task": a_task_spec()}, False),
         ("shop", {"priority": Priority.HIGH}, True),
         ("shop", {"task": a_task_spec(image="new", needs=some_resources(cpus=50))}, True),
+        ("shop", {"task": a_task_spec(needs=some_resources(cpus=1, memory_mib=8_000))}, False),
     ],
-    ids=["another app", "unchanged", "removed", "scaled to 0", "smaller", "raised", "updated"],
+    ids=[
+        "another app",
+        "unchanged",
+        "removed",
+        "scaled to 0",
+        "smaller",
+        "raised",
+        "updated",
+        "other needs",
+    ],
 )
 def test_the_room_of_tasks_that_stay_is_not_free_for_it(app, changes, is_refused):
     other = a_service_spec("other", replicas=1, task=a_task_spec(needs=some_resources(cpus=40)))
@@ -317,3 +338,13 @@ def test_a_successor_may_displace_others_but_not_another_successor(priority):
     check_successors(toy.state, SHOP, an_app_spec(pg, other))
     redis = replace(database("redis", "keys", reservations=needs), priority=priority)
     assert refusal(toy.state, pg, redis)[0].endswith("n1 has too little room left")
+
+
+@pytest.mark.parametrize("name", ["migrate", "upgrade"])
+def test_a_migration_of_its_data_does_not_count_beside_a_successor(name):
+    toy, needs = Toy(nodes=1), some_resources(cpus=40)
+    toy.apply_app(database())
+    toy.run(10)
+    awaited = Dependency(service=name, condition=Condition.COMPLETED)
+    pg = replace(database("pg", reservations=needs), depends_on=(awaited,))
+    check_successors(toy.state, SHOP, an_app_spec(pg, database(name, reservations=needs)))
