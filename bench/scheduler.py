@@ -22,8 +22,8 @@ from controlplane.scheduler import Scheduler
 from controlplane.scheduler.candidates import Candidates
 from controlplane.scheduler.choice import place
 from controlplane.scheduler.new_volumes import NewVolumes
+from controlplane.scheduler.one_pass import Pass
 from controlplane.scheduler.pending import placement_requests
-from controlplane.scheduler.place import Pass
 from controlplane.scheduler.placement_request import Demands, PlacementRequest
 from controlplane.scheduler.reservations import Reservations
 from controlplane.scheduler.room import Room

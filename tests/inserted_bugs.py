@@ -37,6 +37,7 @@ FULL_NODES = "tests/reconcilers/test_full_nodes.py"
 BAD_CANARIES = "tests/reconcilers/test_bad_canaries.py"
 ONE_VIEW = "tests/reconcilers/test_commands_in_releases.py"
 HUNG_TASKS = "tests/reconcilers/test_hung_tasks.py"
+NEIGHBOURS = "tests/reconcilers/test_waiting_neighbours.py"
 RENAMES = "tests/routing/test_renames.py"
 TOOLS = "tests/properties/test_tools_of_profiles.py"
 BUGS = (
@@ -266,7 +267,7 @@ BUGS = (
     ),
     Bug(
         "newcomers-return-with-a-node",
-        "controlplane/scheduler/place.py",
+        "controlplane/scheduler/one_pass.py",
         "if self._down and may_split",
         "if False and may_split",
         FULL_NODES,
@@ -389,6 +390,27 @@ BUGS = (
         "for name in () if old is None else old.outgoing:",
         "for name in ():",
         RENAMES,
+    ),
+    Bug(
+        "waiter-takes-renamed-room",
+        "controlplane/scheduler/renamed_room.py",
+        "if lacking else ():",
+        "if False else ():",
+        NEIGHBOURS,
+    ),
+    Bug(
+        "waiter-displaces-renamed",
+        "controlplane/scheduler/one_pass.py",
+        "if self.reservations.spares_any(stopped, task):",
+        "if False:",
+        NEIGHBOURS,
+    ),
+    Bug(
+        "waiter-takes-sidecar-room",
+        "controlplane/scheduler/missing_members.py",
+        "[home or _node_of_crash(state, key)]",
+        "[home]",
+        NEIGHBOURS,
     ),
     Bug(
         "crashes-displace-database",

@@ -30,7 +30,7 @@ from controlplane.reconcilers.late_rollbacks import late_rollback
 from controlplane.reconcilers.moving_databases import serves_alone
 from controlplane.reconcilers.moving_sidecars import stays_behind
 from controlplane.reconcilers.other_nodes import with_other_nodes
-from controlplane.reconcilers.replaced_servers import relieves_server, why_none_would_serve
+from controlplane.reconcilers.replaced_servers import is_awaited_back, why_none_would_serve
 from controlplane.reconcilers.replica_tasks import Place, has_completed, is_between_runs, is_over
 from controlplane.reconcilers.replicas import serves_for_ended
 from controlplane.reconcilers.requests_of_release import serves_worse
@@ -249,11 +249,11 @@ def _has_old(survey: Survey, service: Service) -> bool:
 
 def _judged_services(survey: Survey, release: Release) -> Iterator[Service]:
     """The services that have changed since the last good release, because what a failed one left
-    broken must be repaired too; and those that get their ports back after a failed rename."""
+    broken must be repaired too; and those that return after a failed rename."""
     good = last_done(survey.state, release.app, release.number)
     floor = 0 if good is None else good.number
     for service in _services(survey, release.app):
-        if service.release > floor or relieves_server(survey.state, service):
+        if service.release > floor or is_awaited_back(survey.state, service):
             yield service
 
 

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from controlplane.reconcilers.task_survey import TaskSurvey
 from controlplane.routing.entry_points import ByEntryPoint
 from controlplane.routing.moved_entry_points import claimed_by
+from controlplane.scheduler.affinity import was_preempted
 from controlplane.state.former_revisions import in_last_done, is_off
 from controlplane.state.last_tasks import has_succeeded
 from controlplane.state.tables import Service, State, Task
@@ -21,10 +22,14 @@ def replaces_server(state: State, service: Service) -> bool:
     return any(not any(map(has_succeeded, _tasks(state, one))) for one in servers)
 
 
-def relieves_server(state: State, service: Service) -> bool:
-    """Whether such a service serves, and this one does not yet."""
-    is_served = any(_serves(state, one) for one in _replaced(state, service))
-    return is_served and not _serves(state, service)
+def is_awaited_back(state: State, service: Service) -> bool:
+    """Whether a service that returns after a rename does not serve while the removed one does, or
+    has yet to get the room back that it gave up for that one."""
+    if any(_serves(state, one) for one in _replaced(state, service)):
+        return not _serves(state, service)
+    if service.key.service not in state.apps[service.key.owner].left_room:
+        return False
+    return any(was_preempted(state, one.key) for one in state.replicas_in(service.key))
 
 
 def why_none_would_serve(survey: TaskSurvey, service: Service) -> str:

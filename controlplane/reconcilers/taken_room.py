@@ -5,7 +5,7 @@ that replica could go or return, or has tied it to data on another node.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import chain
 
@@ -113,6 +113,16 @@ class _Change:
             return served.revision
         return max(revisions_like(state, served.replica.owner, old), default=served.revision)
 
+    def _removed_from(self, node: Node) -> Iterator[Planned]:
+        """What would still be on the node: a new name of a service needs no more room than it."""
+        state = self.survey.state
+        staying = {one.key.service for one in self.services}
+        there = {task.replica.owner for task in state.tasks_at(node.name) if task.wanted}
+        for name, room in state.apps[self.app].left_room.items():
+            key, old = ReplicaKey(*self.app, name, 1), self.before.get(name)
+            if old and node.name in room and name not in staying and key.owner not in there:
+                yield Planned(node.name, key, replace(old.task, reservations=room[node.name]))
+
     def _while_it_waits(self, place: Place, served: Task) -> Iterator[Taken]:
         """The nodes that would take the replica as it has served, if nothing had grown."""
         survey, state, key = self.survey, self.survey.state, place.replica.key
@@ -129,6 +139,7 @@ class _Change:
                 continue  # it waits for something else
             had = ((task.replica, self._had(task.replica)) for task in grown)
             beside += (Planned(node.name, each, spec) for each, spec in had if spec is not None)
+            beside += self._removed_from(node)
             if would_fit(survey, place, former, node, grown, *beside):
                 by = place.service if has_grown else state.services[grown[0].replica.owner]
                 needs = f"{by.key.service} needs more of {node.name} than before this release"

@@ -1,4 +1,4 @@
-"""Decides where tasks run. Pure functions of the state. Start with `place`, which is one pass."""
+"""Decides where tasks run. Pure functions of the state. Start with `place` and `one_pass`."""
 
 from controlplane.scheduler.answers import Explanation, explain_spec, explain_task
 from controlplane.scheduler.place import Decision, Scheduler, schedule

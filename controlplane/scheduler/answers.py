@@ -4,8 +4,9 @@ from dataclasses import dataclass
 
 from controlplane.scheduler.choice import place
 from controlplane.scheduler.explain import Refusal, refusal, why_there
+from controlplane.scheduler.one_pass import Pass
 from controlplane.scheduler.pending import placement_requests
-from controlplane.scheduler.place import Pass, Scheduler
+from controlplane.scheduler.place import Scheduler
 from controlplane.scheduler.placement_request import Demands, PlacementRequest
 from controlplane.state.commands import AssignTasks
 from controlplane.state.tables import State, Task

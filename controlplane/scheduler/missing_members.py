@@ -4,10 +4,11 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import NamedTuple
 
+from controlplane.scheduler.affinity import has_served
 from controlplane.scheduler.data_nodes import closest_data_node, data_node, may_come_beside
 from controlplane.state import colocation
 from controlplane.state.former_revisions import earlier_spec
-from controlplane.state.last_tasks import gets_no_next_task
+from controlplane.state.last_tasks import ended_by_itself, gets_no_next_task
 from controlplane.state.tables import Service, State, Task
 from orb.colocation import Ties
 from orb.ids import NodeName, ReplicaKey
@@ -58,7 +59,8 @@ def _nodes(state: State, ties: Ties, key: ReplicaKey, searched: Searched) -> Ite
         return
     if key.service not in ties.follows:
         if all(task.node is None for task in living):
-            yield from filter(None, [data_node(state, key) or home_of_unit(state, key, searched)])
+            home = data_node(state, key) or home_of_unit(state, key, searched)
+            yield from filter(None, [home or _node_of_crash(state, key)])
         return
     mine = {other for task in living if task.wanted for other in task.beside}
     leaving = {task.node: None for task in living if _leaves_room(state, service, task)}
@@ -70,6 +72,18 @@ def _nodes(state: State, ties: Ties, key: ReplicaKey, searched: Searched) -> Ite
                 yield task.node
         if not placed and key.number <= service.spec.replicas:
             yield from _where_it_comes(state, ties, leader, searched)
+
+
+def _node_of_crash(state: State, key: ReplicaKey) -> NodeName | None:
+    """The node where a replica that has served has failed, until it gets its next task. Its room is
+    kept there, and is of no use without that of its sidecars."""
+    last, is_surplus = (
+        state.tasks_in(key)[-1:],
+        key.number > state.services[key.owner].spec.replicas,
+    )
+    if not last or is_surplus or not ended_by_itself(last[0]) or not has_served(state, key):
+        return None
+    return last[0].node
 
 
 def home_of_unit(state: State, key: ReplicaKey, searched: Searched) -> NodeName | None:

@@ -15,7 +15,6 @@ from controlplane.scheduler.affinity import (
     last_served,
     request_of_next_task,
 )
-from controlplane.scheduler.coming_data_users import heirs
 from controlplane.scheduler.data_nodes import data_node
 from controlplane.scheduler.drained import follows_a_move, is_on_its_way, room_for
 from controlplane.scheduler.filters import admitted, meets_placement
@@ -28,13 +27,14 @@ from controlplane.scheduler.missing_members import (
 from controlplane.scheduler.named_homes import arrivals
 from controlplane.scheduler.own_data import is_spared
 from controlplane.scheduler.placement_request import Demands, PlacementRequest
+from controlplane.scheduler.renamed_room import exchanges
 from controlplane.scheduler.room import Room
 from controlplane.scheduler.scores import best
 from controlplane.state import colocation, homes
 from controlplane.state.indexes import spec_key
 from controlplane.state.last_tasks import without_outlived
 from controlplane.state.tables import Service, State, Task
-from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey
+from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey, TaskId
 from orb.lifecycle import RUN, TERMINAL, TaskState
 from orb.resources import Resources
 from orb.spec import Priority, TaskSpec
@@ -74,6 +74,29 @@ class Reservations:
         for replica in coming:
             self.hold(_elsewhere(room, replica))
         self.hold(kept for kept in _for_return(room) if kept.replica not in coming)
+        self.exchanges = exchanges(room.state)
+        self.hold(
+            Reservation(ReplicaKey(*request.service, 0), row_of[name], request)
+            for exchange in self.exchanges.values()
+            for name, request in exchange.room(room.demands)
+        )
+
+    def left_for(self, request: PlacementRequest) -> list[Reservation]:
+        """The room of removed services that *request* may use."""
+        exchange = self.exchanges.get(request.service.owner)
+        if exchange is None or request.service.service not in exchange.users:
+            return []
+        return self.of([ReplicaKey(*request.service.owner, "", 0)], None)
+
+    def spares_any(self, victims: Iterable[TaskId], task: Task) -> bool:
+        """Whether one of the victims is of a removed service that keeps its room against *task*."""
+        state = self._room.state
+        return any(
+            exchange.spares(one, task)
+            for one in map(state.tasks.__getitem__, victims)
+            if (exchange := self.exchanges.get(one.replica.owner.owner)) is not None
+            if one.replica.service in exchange.app.outgoing
+        )
 
     def spared_by(self, request: PlacementRequest) -> Sequence[Reservation]:
         """The room that *request* leaves to replicas of its app that are down and need their node,
@@ -218,9 +241,6 @@ def coming(state: State, demands: Demands) -> Coming:
     found |= {key: _kept_on(state, demands, key, nodes) for key, nodes in missing_members(state)}
     for key, node in arrivals(state, between):
         found[key] = {**found.get(key, {}), **_kept_on(state, demands, key, [node])}
-    for key, node in heirs(state):  # they rank like a replica that is down
-        kept = _kept_on(state, demands, key, [node])
-        found[key] = {name: replace(request, returns=True) for name, request in kept.items()}
     return found
 
 

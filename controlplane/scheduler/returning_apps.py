@@ -7,17 +7,21 @@ node on which it can run, although other nodes have room for them.
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import chain, islice
+from typing import Final
 
 from controlplane.scheduler.affinity import request_of_next_task
-from controlplane.scheduler.coming_data_users import REPLICAS_MAX, node_with_data, without_tasks
 from controlplane.scheduler.gains import is_moving
 from controlplane.scheduler.placement_request import PlacementRequest
 from controlplane.scheduler.reservations import Reservation
 from controlplane.scheduler.room import Room
-from controlplane.state import colocation, homes
+from controlplane.state import colocation, homes, last_uses
+from controlplane.state.left_data import folders_left, node_with_external, unnamed_left
 from controlplane.state.tables import State
 from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey
 from orb.spec import MountKind
+
+REPLICAS_MAX: Final = 100
+"""The most replicas of an app whose room is left free: each costs time for each request."""
 
 
 @dataclass(slots=True)
@@ -57,7 +61,7 @@ def _needed(room: Room, app: AppKey) -> Iterator[Reservation]:
     """The room of replicas that are still to come to their data, and of their sidecars."""
     state, row_of = room.state, room.candidates.row_of
     seen: set[ReplicaKey] = set()
-    new = ((key, node_with_data(state, key)) for key in without_tasks(state, app))
+    new = ((key, _node_with_data(state, key)) for key in _without_tasks(state, app))
     for key, node in chain(new, _led_elsewhere(state, app)):
         if node is None or node not in row_of:
             continue
@@ -65,6 +69,14 @@ def _needed(room: Room, app: AppKey) -> Iterator[Reservation]:
             if one not in seen and _is_to_come(state, one, node):
                 seen.add(one)
                 yield Reservation(one, row_of[node], request_of_next_task(state, room.demands, one))
+
+
+def _without_tasks(state: State, app: AppKey) -> Iterator[ReplicaKey]:
+    for name in state.services_of_app.get(app, ()):
+        service = state.services[ServiceKey(*app, name)]
+        if not service.spec.is_global and not state.replicas_of_service.get(service.key):
+            count = min(service.spec.replicas, REPLICAS_MAX)
+            yield from (ReplicaKey(*service.key, number) for number in range(1, count + 1))
 
 
 def _led_elsewhere(state: State, app: AppKey) -> Iterator[tuple[ReplicaKey, NodeName | None]]:
@@ -86,3 +98,14 @@ def _is_old_elsewhere(state: State, key: ReplicaKey, node: NodeName | None) -> b
     wanted = [task for task in state.tasks_in(key) if task.wanted]
     newest = state.services[key.owner].revision
     return bool(wanted) and all(task.revision != newest and task.node != node for task in wanted)
+
+
+def _node_with_data(state: State, key: ReplicaKey) -> NodeName | None:
+    spec = state.services[key.owner].spec.task
+    return (
+        homes.node_with_volumes(state, key.owner, key.number, spec)
+        or unnamed_left(state, key)[0]
+        or last_uses.node_of(state, key, spec)
+        or node_with_external(state, key)
+        or folders_left(state, key)[0]
+    )

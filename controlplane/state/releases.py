@@ -41,6 +41,7 @@ from controlplane.state.former_revisions import (
     last_done,
     releases_in_use,
 )
+from controlplane.state.left_room import left_room
 from controlplane.state.new_revisions import Origin, put
 from controlplane.state.predecessors import still_serving
 from controlplane.state.records import Rollout
@@ -109,15 +110,10 @@ def release(
         failed_steps.observe_again(state, stamp, before)
     environments.have(state, stamp, key.environment)
     going, successors = still_serving(state, key, number, spec)
-    new = App(
-        key=key,
-        release=number,
-        created_at=stamp.now if old is None else old.created_at,
-        outgoing=tuple(going),
-        origin="" if old is None else old.origin,
-        successors=successors,
-    )
-    indexes.put_app(state, new)
+    app = old or App(key=key, release=number, created_at=stamp.now)
+    room = left_room(state, before, last_done(state, key, number), spec)
+    app = replace(app, release=number, outgoing=tuple(going), successors=successors, left_room=room)
+    indexes.put_app(state, app)
     made = Release(
         app=key,
         number=number,
@@ -341,6 +337,8 @@ def _remove(state: State, stamp: Stamp, release: Release, names: Iterable[str]) 
 def _let_go(state: State, stamp: Stamp, done: Release) -> None:
     """Remove the outgoing services of a completed release."""
     app = state.apps[done.app]
+    if app.release == done.number and app.left_room:
+        app = state.apps[done.app] = replace(app, left_room={})
     if app.release == done.number and app.outgoing:
         _remove(state, stamp, done, app.outgoing)
         state.apps[done.app] = replace(app, outgoing=(), successors={})

@@ -8,6 +8,7 @@ from controlplane.state.records import Rollout, UnusedFolder, Use
 from orb.data_folders import runs_alone
 from orb.ids import AppKey, Millis, NodeName, ReplicaKey, ServiceKey, TaskId
 from orb.lifecycle import Availability, NodeStatus, ReleaseStatus
+from orb.resources import Resources
 from orb.spec import AppSpec, ServiceSpec
 from orb.work import NodeFacts
 
@@ -35,6 +36,8 @@ class App:
     """The project after which it is named: `deploy in github.com/a/b`; empty if unknown."""
     successors: Mapping[str, str] = field(default_factory=dict)
     """For outgoing services that serve only until a new one can start, the name of that one."""
+    left_room: Mapping[str, Mapping[NodeName, Resources]] = field(default_factory=dict)
+    """What services have reserved on each node when an unfinished release removed them."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
