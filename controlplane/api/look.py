@@ -17,6 +17,7 @@ from controlplane.raft.log import LogStatus
 from controlplane.reconcilers.arrivals import Arrival, arrivals
 from controlplane.reconcilers.drain import held_up
 from controlplane.reconcilers.replica_tasks import Place
+from controlplane.api.waking import Waking
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.survey import look as survey_of
 from controlplane.state.bound_paths import node_with_copies
@@ -95,6 +96,7 @@ class Look:
     age_ms: Millis | None = None
     """How long ago this server last heard from a leader; only in a stale look."""
     _surveys: dict[int, Survey] = field(default_factory=dict, init=False, compare=False, repr=False)
+    _waking: dict[int, Waking] = field(default_factory=dict, init=False, compare=False, repr=False)
     _with_data: dict[int, dict[NodeName, list[ReplicaKey]]] = field(
         default_factory=dict, init=False, compare=False, repr=False
     )
@@ -117,6 +119,14 @@ class Look:
             view = View(state=self.state, watching_since=self.watching_since, jumps=self.jumps)
             self._surveys[self.state.index] = survey_of(view, self.now)
         return self._surveys[self.state.index]
+
+    @property
+    def waking(self) -> Waking:
+        """Whether services that sleep could wake; shared like the survey."""
+        if self.state.index not in self._waking:
+            self._waking.clear()
+            self._waking[self.state.index] = Waking(self.survey)
+        return self._waking[self.state.index]
 
     def with_data_on(self, node: NodeName) -> list[ReplicaKey]:
         """The replicas with their home or their bound folders there, by name. All rows of an

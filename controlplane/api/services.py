@@ -8,7 +8,6 @@ from controlplane.api.closed_databases import shows_ready
 from controlplane.api.look import Filter, Look, option_for, reported
 from controlplane.api.paused_services import why_down_in_pause
 from controlplane.api.replicas import message_of
-from controlplane.api.sleepers import why_no_node_wakes
 from controlplane.api.traffic import (
     is_published,
     published_views,
@@ -257,7 +256,7 @@ def why_it_cannot_wake(look: Look, view: ServiceView) -> str:
     if not most:
         return ""
     if not look.why_data_waits or most_after_recovery(look.state, service) != 0:
-        why = why_no_node_wakes(look, service)
+        why = look.waking.objection(service)
         return why and f"it cannot wake, so its requests would fail: {why}"
     return (
         f"it cannot wake: after the recovery, its first replica {look.why_data_waits}; "

@@ -1,4 +1,4 @@
-"""Finds services that sleep and could not start again. Only the next request would show that."""
+"""Finds the services without a replica that a drain would leave without a node or an image."""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -15,33 +15,16 @@ from orb.images import is_identity
 from orb.lifecycle import Availability
 
 
-def why_no_node_wakes(look: Look, service: Service) -> str:
-    """Why no node would take the first replica of a service that sleeps; empty if one would."""
-    state, key = look.state, service.key
-    place = place_of(state, service, ReplicaKey(*key, 1))
-    if place is None or place.wanted or place.stopping:
-        return ""
-    first = Successor(look.survey, place, service.revision, {})
-    if not first.objection:
-        return ""
-    mine = colocation.priority(state, key)
-    there = (task for node in first.nodes for task in state.tasks_at(node.name))
-    lower = (t for t in there if t.priority < mine and not is_spared(state, t.replica.owner, key))
-    first = replace(first, going={task.id: None for task in lower})
-    node = max(first.nodes, key=lambda one: one.schedulable, default=None)
-    return first.objection and ((node and first.of_node(node)) or "no node takes it")
-
-
 def with_last_node(look: Look, node: Node) -> Iterator[ServiceKey]:
-    """The services that sleep, and whose constraints no other node that takes tasks meets. None
-    if no node takes any: then the whole cluster is meant to stop."""
-    state, suitability = look.state, look.survey.suitability
+    """The services that sleep, could run on the node, and find no other one. None if no node takes
+    tasks: then the whole cluster is meant to stop."""
+    state, survey = look.state, look.survey
     is_open = any(one.schedulable for one in state.nodes.values())
     for key, service in state.services.items() if is_open else ():
-        spec, placement = service.spec, service.spec.task.placement
-        if spec.autoscale and not spec.replicas and suitability.suits(placement, node.name):
-            others = (name for name in suitability.suiting(placement) if name != node.name)
-            if not any(state.nodes[name].schedulable for name in others):
+        if look.waking.objection(service) and survey.data_home(ReplicaKey(*key, 1)) is None:
+            task = service.spec.task
+            fits = task.reservations.fits(node.facts.capacity)
+            if fits and survey.suitability.suits(task.placement, node.name):
                 yield key
 
 

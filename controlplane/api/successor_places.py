@@ -54,7 +54,7 @@ class Places:
     def _ends(self, new: ServiceSpec) -> bool:
         needs = (need for one in self.spec.services for need in one.depends_on)
         is_awaited = any((n.service, n.condition) == (new.name, Condition.COMPLETED) for n in needs)
-        return is_awaited or new.is_job or runs_once(new)
+        return is_awaited or new.is_job
 
     def _held(self, node: Node, new: ServiceSpec) -> Resources:
         """What other successors reserve on the node, and the tasks that *new* cannot displace."""

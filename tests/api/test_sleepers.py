@@ -64,7 +64,10 @@ def test_status_says_that_others_have_taken_its_room(spec, is_named):
     other = a_service_spec("other", replicas=1, task=a_task_spec(needs=NEEDS, placement=ON_N1))
     toy.do(ApplyApp(environment="default", spec=an_app_spec(other, name="blog")))
     toy.run(10)
-    problem = "shop.web: it cannot wake, so its requests would fail: n1 has too little room left"
+    problem = (
+        "shop.web: it cannot wake, so its requests would fail: n1, where its data lies, has too "
+        "little room left"
+    )
     assert status(look_at(toy), Filter()).problems == (problem,) * is_named
 
 
@@ -78,10 +81,35 @@ def test_a_drain_names_it_until_another_node_suits_it():
     assert found == [["no other node could wake shop.web, which has no replica now"], []]
 
 
-def test_a_drain_warns_of_its_bound_folder():
-    toy = asleep(web(mounts=(Mount(kind=MountKind.BIND, source="/srv/files", target="/files"),)))
+def test_or_until_another_node_has_room():
+    toy, found = asleep(web()), []
     toy.set_availability("n1", Availability.DRAINING)
-    assert with_idle_data(look_at(toy), toy.state.nodes["n1"]) == [a_service_key()]
+    for replicas in (1, 0):
+        other = a_service_spec("other", replicas=replicas, task=a_task_spec(needs=NEEDS))
+        toy.do(ApplyApp(environment="default", spec=an_app_spec(other, name="blog")))
+        toy.run(10)
+        found.append(list(obstacles(look_at(toy), toy.state.nodes["n1"])))
+    assert found == [["no other node could wake shop.web, which has no replica now"], []]
+
+
+def test_the_tasks_of_a_node_are_read_once_for_all_that_sleep(monkeypatch):
+    toy = asleep(web())
+    look, read = look_at(toy), []
+    waking, service = look.waking, toy.state.services[a_service_key()]
+    monkeypatch.setattr(type(toy.state), "tasks_at", lambda _, name: read.append(name) or [])
+    for cpus in range(1, 10):
+        task = replace(service.spec.task, reservations=some_resources(cpus=cpus))
+        assert waking.objection(replace(service, spec=replace(service.spec, task=task))) == ""
+    assert (sorted(read), look.waking is waking) == (["n1", "n2"], True)
+
+
+@pytest.mark.parametrize("read_only", [False, True])
+def test_a_drain_warns_of_a_bound_folder_that_it_writes_to(read_only):
+    files = Mount(kind=MountKind.BIND, source="/srv/files", target="/files", read_only=read_only)
+    toy = asleep(web(mounts=(files,)))
+    toy.set_availability("n1", Availability.DRAINING)
+    warned = with_idle_data(look_at(toy), toy.state.nodes["n1"])
+    assert warned == ([] if read_only else [a_service_key()])
 
 
 @pytest.mark.parametrize(

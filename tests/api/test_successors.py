@@ -26,6 +26,8 @@ from orb.spec import (
     Port,
     Priority,
     PublishMode,
+    RestartCondition,
+    RestartPolicy,
     ServiceSpec,
     VolumeSpec,
 )
@@ -337,6 +339,7 @@ def test_a_successor_may_displace_others_but_not_another_successor(priority):
     pg = replace(database("pg", reservations=needs), priority=Priority.HIGH)
     check_successors(toy.state, SHOP, an_app_spec(pg, other))
     redis = replace(database("redis", "keys", reservations=needs), priority=priority)
+    redis = replace(redis, restart=RestartPolicy(condition=RestartCondition.NONE))
     assert refusal(toy.state, pg, redis)[0].endswith("n1 has too little room left")
 
 

@@ -104,7 +104,9 @@ class Shop:
     # --- changes: each returns the name that serves in the end ----------------------------------
     def crash(self):
         (task,) = (one for one in self.toy.state.tasks.values() if one.replica.service == "db")
+        self.toy.stops_slowly = False  # its sidecar ends before the next task is due
         self.toy.do(ReportTasks(node="n1", reports=(failed(task),)))
+        self.toy.run(3, 250)
         return "db"
 
     def update(self):
