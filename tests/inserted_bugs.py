@@ -394,8 +394,8 @@ BUGS = (
     Bug(
         "waiter-takes-renamed-room",
         "controlplane/scheduler/renamed_room.py",
-        "if lacking else ():",
-        "if False else ():",
+        "if not lacks:",
+        "if True:",
         NEIGHBOURS,
     ),
     Bug(

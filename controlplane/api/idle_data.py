@@ -118,7 +118,9 @@ def _of_kept_replicas(look: Look, node: Node) -> Iterator[ServiceKey]:
         if service is None or service.spec.is_global or not _is_idle(look, service, key):
             continue
         sleeps = service.spec.autoscale and not service.spec.replicas  # it shows no move yet
-        is_of_value = (sleeps and written_paths(service.spec.task)) or database_folders(service.spec.task)
+        is_of_value = (sleeps and written_paths(service.spec.task)) or database_folders(
+            service.spec.task
+        )
         has_folders = state.replicas[key].bound == node.name and is_of_value
         if has_folders or homes.data_home(state, key) == node.name:
             yield key.owner

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 
 from controlplane.api.displaced import displaced_by_service
 from controlplane.api.traffic import Proxies
+from controlplane.api.waking import Waking
 from controlplane.certificates.renewals import Renewals
 from controlplane.clock_jumps import ClockJumps
 from controlplane.dispatcher.answering_ports import Ports
@@ -17,7 +18,6 @@ from controlplane.raft.log import LogStatus
 from controlplane.reconcilers.arrivals import Arrival, arrivals
 from controlplane.reconcilers.drain import held_up
 from controlplane.reconcilers.replica_tasks import Place
-from controlplane.api.waking import Waking
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.survey import look as survey_of
 from controlplane.state.bound_paths import node_with_copies

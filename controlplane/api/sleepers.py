@@ -1,15 +1,10 @@
 """Finds the services without a replica that a drain would leave without a node or an image."""
 
 from collections.abc import Iterator
-from dataclasses import replace
 
 from controlplane.api.look import Look
-from controlplane.reconcilers.replica_tasks import place_of
-from controlplane.reconcilers.successor import Successor
-from controlplane.scheduler.own_data import is_spared
 from controlplane.scheduler.process_nodes import PROCESSES
-from controlplane.state import colocation
-from controlplane.state.tables import Node, Service
+from controlplane.state.tables import Node
 from orb.ids import ReplicaKey, ServiceKey
 from orb.images import is_identity
 from orb.lifecycle import Availability

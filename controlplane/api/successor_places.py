@@ -3,7 +3,6 @@
 from collections.abc import Container
 
 from controlplane.state.diffs import by_name
-from controlplane.state.last_tasks import runs_once
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Node, State, Task
 from orb.colocation import ties_of

@@ -54,7 +54,9 @@ class Waking:
     def _largest_room(self, placement: Placement, priority: int) -> Resources | None:
         """The most of each resource that a suitable node has; None if there is no such node."""
         if (placement, priority) not in self._largest:
-            nodes = map(self.survey.state.nodes.__getitem__, self.survey.suitability.suiting(placement))
+            nodes = map(
+                self.survey.state.nodes.__getitem__, self.survey.suitability.suiting(placement)
+            )
             rooms = (self._room(node, priority) for node in nodes if node.schedulable)
             self._largest[placement, priority] = _most(rooms)
         return self._largest[placement, priority]

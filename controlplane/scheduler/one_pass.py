@@ -83,8 +83,10 @@ class Pass:
     def _settle_beside_spared(self, request: PlacementRequest) -> int:
         """Like `_settle`, without the room of the replicas that it spares. Of two that are down and
         need the same node, the higher priority comes first."""
-        spared = self.reservations.spared_by(request)
-        if not spared or (request.is_down and request.home is not None):
+        is_first = request.is_down and request.home is not None
+        spared = self.reservations.closed_to(request)
+        spared += () if is_first else self.reservations.spared_by(request)
+        if not spared:
             return self._settle(request)
         for kept in spared:
             self.room.hold(kept.request, kept.row)

@@ -3,19 +3,39 @@
 If a task that waits took that room, neither the new service nor the old one could run again.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from functools import cached_property
+from typing import NamedTuple
 
 from controlplane.scheduler.placement_request import Demands, PlacementRequest
 from controlplane.state.former_revisions import last_done
 from controlplane.state.last_tasks import has_succeeded
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import App, Release, Service, State, Task
-from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey
+from orb.ids import AppKey, NodeName, ServiceKey
 from orb.lifecycle import ReleaseStatus
 from orb.resources import Resources
 from orb.spec import ContainerSpec, TaskSpec
+
+
+class Left(NamedTuple):
+    """Room on a node that a removed service has had."""
+
+    node: NodeName
+    request: PlacementRequest
+    is_of_outgoing: bool
+    """Whether that service is still there, and was displaced. It gives way to all tasks that have
+    not waited since before the release, so these may use its room too."""
+
+
+class _Lack(NamedTuple):
+    """What the replicas without a node of a service need."""
+
+    service: Service
+    needs: Resources
+    served_nodes: set[NodeName | None]
+    """The nodes on which a global service lacks nothing."""
 
 
 @dataclass(frozen=True)
@@ -33,6 +53,12 @@ class Exchange:
         return [kept[number] for number in sorted(kept) if number >= self.good.number]
 
     @cached_property
+    def services(self) -> dict[str, Service]:
+        """The services of the current release."""
+        names = (one.name for one in self.releases[-1].spec.services)
+        return {name: self.state.services[ServiceKey(*self.app.key, name)] for name in names}
+
+    @cached_property
     def names(self) -> set[str]:
         """These services, and those that must be on their nodes."""
         each = [{one.name for one in release.spec.services} for release in self.releases]
@@ -43,64 +69,90 @@ class Exchange:
 
     @cached_property
     def users(self) -> set[str]:
-        """The services that may use the room: these, and those that they wait for."""
-        found = sorted(self.names)
-        for name in found:
-            service = self.state.services.get(ServiceKey(*self.app.key, name))
-            needed = () if service is None else service.spec.depends_on
-            found += [one.service for one in needed if one.service not in found]
-        return {*found}
+        """The services that may use the room: these, and those that the release waits for."""
+        changed = (name for name, one in self.services.items() if one.release > self.good.number)
+        waiting, found = sorted({*self.names, *changed}), {*self.names}
+        for name in waiting:
+            service = self.services.get(name)
+            needed = {one.service for one in service.spec.depends_on} if service else set()
+            waiting += sorted(needed - found)
+            found |= needed
+        return found
 
-    def room(self, demands: Demands) -> Iterator[tuple[NodeName, PlacementRequest]]:
-        """The part of the room that is free again, while one of these services lacks a task."""
-        state, had = self.state, dict[NodeName, Resources]()
-        for name, needs in (one for at in self.app.left_room.values() for one in at.items()):
-            if name in state.nodes:
-                had[name] = had.get(name, Resources()) + needs
-        wanted = (one for one in self.releases[-1].spec.services if one.name in self.names)
-        services = (state.services[ServiceKey(*self.app.key, one.name)] for one in wanted)
-        lacking = [one.spec.priority for one in services if self._lacks_task(one, had)]
-        key = ReplicaKey(*self.app.key, "", 0)
-        for name, needs in had.items() if lacking else ():
-            mine = (task for task in state.tasks_at(name) if self._has(task))
-            used = sum((state.spec_of(task).reservations for task in mine), Resources())
-            if (free := needs - used.at_most(needs)) != Resources():
-                spec = TaskSpec(container=ContainerSpec(image=""), reservations=free)
-                demand = demands.of((key.owner, 0), spec)
-                yield name, PlacementRequest(key.owner, max(lacking), demand, returns=True)
+    def room(self, demands: Demands) -> Iterator[Left]:
+        """The part of the room that is free again, as far as these services could use it."""
+        state, suitability = self.state, Suitability(self.state.nodes)
+        mine = (one for name, one in self.services.items() if name in self.names)
+        lacks = [lack for one in mine if (lack := _lack_of(state, one)) is not None]
+        if not lacks:
+            return
+        outgoing = (state.services[ServiceKey(*self.app.key, name)] for name in self.app.outgoing)
+        lowest = min((one.spec.priority for one in outgoing), default=0)  # more may displace them
+        firm = self._free(without=self.app.outgoing)
+        for name, free in self._free(without=()).items():
+            here = [
+                one
+                for one in lacks
+                if name not in one.served_nodes
+                and suitability.suits(one.service.spec.task.placement, name)
+            ]
+            needed = free.at_most(sum((one.needs for one in here), Resources()))
+            priority = max((one.service.spec.priority for one in here), default=0)
+            if (held := needed.at_most(firm.get(name, Resources()))) != Resources():
+                yield Left(name, self._request(demands, held, priority), is_of_outgoing=False)
+            if needed != held:
+                request = self._request(demands, needed - held, min(priority, lowest))
+                yield Left(name, request, is_of_outgoing=True)
 
-    def _has(self, task: Task) -> bool:
-        return task.replica.owner.owner == self.app.key and task.replica.service in self.names
+    def _free(self, without: Collection[str]) -> dict[NodeName, Resources]:
+        """By node, what these services have had and do not use now; *without* some of them."""
+        state, names = self.state, self.names.difference(without)
+        had: dict[NodeName, Resources] = {}
+        for service, room in self.app.left_room.items():
+            for name in room.keys() & state.nodes.keys() if service in names else ():
+                had[name] = had.get(name, Resources()) + room[name]
+        return {
+            name: had[name] - self._used(name, names).at_most(had[name]) for name in sorted(had)
+        }
 
-    def _lacks_task(self, service: Service, nodes: Iterable[NodeName]) -> bool:
-        """Whether a replica that should run has no node."""
-        state, spec = self.state, service.spec
-        lasts = (state.tasks_in(one.key) for one in state.replicas_in(service.key))
-        placed = [
-            tasks[-1].node
-            for tasks in lasts
-            if tasks and (has_succeeded(tasks[-1]) or any(t.wanted and t.node for t in tasks))
-        ]
-        if not spec.is_global:
-            return len(placed) < spec.replicas
-        suitability, there = Suitability(state.nodes), {*placed}
-        return any(suitability.suits(spec.task.placement, n) for n in nodes if n not in there)
+    def _used(self, node: NodeName, names: Collection[str]) -> Resources:
+        own = (one for one in self.state.tasks_at(node) if one.replica.owner.owner == self.app.key)
+        specs = (self.state.spec_of(one) for one in own if one.replica.service in names)
+        return sum((one.reservations for one in specs), Resources())
 
-    def spares(self, victim: Task, task: Task) -> bool:
-        """Whether a task of a removed service keeps its room against *task*. If the release adds a
-        service too, that may be its new name; then it only gives way to what the release needs."""
-        service = self.state.services[victim.replica.owner]
-        has_new = any(one.name not in self._good_names for one in self.releases[-1].spec.services)
-        if not has_new or task.priority > service.spec.priority:
-            return False
-        if task.replica.owner.owner != self.app.key:
-            return True
+    def _request(self, demands: Demands, needs: Resources, priority: int) -> PlacementRequest:
+        """It ranks like a replica that is down."""
+        key = ServiceKey(*self.app.key, "")
+        spec = TaskSpec(container=ContainerSpec(image=""), reservations=needs)
+        return PlacementRequest(key, priority, demands.of((key, 0), spec), returns=True)
+
+    def is_used_by(self, service: ServiceKey) -> bool:
+        """Whether the tasks of a service may use all of the room."""
+        return service.owner == self.app.key and service.service in self.users
+
+    def keeps_out(self, task: Task) -> bool:
+        """Whether the task has waited since before the release, and that does not need it. If the
+        release adds no service, it renames none."""
         has_waited = task.created_at < self.releases[1].at
-        return has_waited and task.replica.service not in self.users
+        return has_waited and self._adds_service and not self.is_used_by(task.replica.owner)
 
     @cached_property
-    def _good_names(self) -> set[str]:
-        return {one.name for one in self.good.spec.services}
+    def _adds_service(self) -> bool:
+        return not self.services.keys() <= {one.name for one in self.good.spec.services}
+
+
+def _lack_of(state: State, service: Service) -> _Lack | None:
+    """None if each replica has a node, or has completed."""
+    spec, each = service.spec, (state.tasks_in(one.key) for one in state.replicas_in(service.key))
+    placed = [
+        tasks[-1].node
+        for tasks in each
+        if tasks and (has_succeeded(tasks[-1]) or any(one.wanted and one.node for one in tasks))
+    ]
+    if spec.is_global:
+        return _Lack(service, spec.task.reservations, {*placed})
+    missing = [spec.task.reservations] * (spec.replicas - len(placed))
+    return _Lack(service, sum(missing, Resources()), set()) if missing else None
 
 
 def exchanges(state: State) -> dict[AppKey, Exchange]:

@@ -5,7 +5,7 @@ else is free: with a higher priority they would preempt the tasks if these alrea
 replica that is down had its room before them.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -74,28 +74,52 @@ class Reservations:
         for replica in coming:
             self.hold(_elsewhere(room, replica))
         self.hold(kept for kept in _for_return(room) if kept.replica not in coming)
-        self.exchanges = exchanges(room.state)
-        self.hold(
-            Reservation(ReplicaKey(*request.service, 0), row_of[name], request)
-            for exchange in self.exchanges.values()
-            for name, request in exchange.room(room.demands)
-        )
+        self._exchanges = exchanges(room.state)
+        self._displaced: dict[AppKey, dict[int, Reservation]] = {}
+        """The room of outgoing services by row; it is only held against some tasks."""
+        for app, exchange in self._exchanges.items():
+            for left in exchange.room(room.demands):
+                kept = Reservation(ReplicaKey(*app, "", 0), row_of[left.node], left.request)
+                if left.is_of_outgoing:
+                    self._displaced.setdefault(app, {})[kept.row] = kept
+                else:
+                    self.hold([kept])
 
     def left_for(self, request: PlacementRequest) -> list[Reservation]:
-        """The room of removed services that *request* may use."""
-        exchange = self.exchanges.get(request.service.owner)
-        if exchange is None or request.service.service not in exchange.users:
+        """The room of removed services that is held, and that *request* may use."""
+        exchange = self._exchanges.get(request.service.owner)
+        if exchange is None or not exchange.is_used_by(request.service):
             return []
-        return self.of([ReplicaKey(*request.service.owner, "", 0)], None)
+        return self._in_reach(self._kept.get(ReplicaKey(*exchange.app.key, "", 0), {}), request)
+
+    def closed_to(self, request: PlacementRequest) -> list[Reservation]:
+        """The room of outgoing services that the next task of *request* may not use."""
+        task = self._room.state.tasks[request.tasks[request.settled]]
+        return [
+            kept
+            for app, rows in self._displaced.items()
+            if self._exchanges[app].keeps_out(task)
+            for kept in self._in_reach(rows, request)
+            if kept.request.priority >= request.priority
+        ]
+
+    def _in_reach(
+        self, rows: Mapping[int, Reservation], request: PlacementRequest
+    ) -> list[Reservation]:
+        """Only that on its home if it has one: a global service has a request for each node."""
+        if request.home is None:
+            return list(rows.values())
+        row = self._room.candidates.row_of.get(request.home)
+        return [rows[row]] if row is not None and row in rows else []
 
     def spares_any(self, victims: Iterable[TaskId], task: Task) -> bool:
         """Whether one of the victims is of a removed service that keeps its room against *task*."""
         state = self._room.state
         return any(
-            exchange.spares(one, task)
-            for one in map(state.tasks.__getitem__, victims)
-            if (exchange := self.exchanges.get(one.replica.owner.owner)) is not None
-            if one.replica.service in exchange.app.outgoing
+            exchange.keeps_out(task) and task.priority <= state.services[key].spec.priority
+            for key in (state.tasks[one].replica.owner for one in victims)
+            if (exchange := self._exchanges.get(key.owner)) is not None
+            if key.service in exchange.app.outgoing
         )
 
     def spared_by(self, request: PlacementRequest) -> Sequence[Reservation]:

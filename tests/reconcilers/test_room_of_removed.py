@@ -1,0 +1,93 @@
+"""The room that is kept after a removal does not keep out those that have a right to it."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.scheduler.room import Room
+from controlplane.state.commands import ApplyApp
+from orb.spec import Condition, Dependency, Mode, Placement
+from tests.factories import a_service_spec, a_task_spec, a_volume, an_app_spec, some_resources
+from tests.reconcilers.test_joiners import Real
+
+NOWHERE = Placement(constraints=("node.labels.typo == 1",))
+
+
+def service(name, cpus, **changes):
+    task = a_task_spec(needs=some_resources(cpus=cpus), **changes)
+    return a_service_spec(name, replicas=1, task=task)
+
+
+NEVER = service("never", 70, image="too large")
+"""It always lacks room, and every node suits it."""
+
+
+def cluster(*services, nodes=1):
+    toy = Real(nodes=nodes)
+    toy.apply_app(*services)
+    toy.run(60, 4_000)
+    return toy
+
+
+def blog(toy, *services):
+    toy.do(ApplyApp(environment="default", spec=an_app_spec(*services, name="blog")))
+    toy.run(4)
+
+
+def serving(toy):
+    return sorted(task.replica.service for task in toy.state.tasks.values() if task.ready)
+
+
+@pytest.mark.parametrize("has_database", [False, True])
+def test_an_update_displaces_a_removed_service_once(has_database):
+    def database(name):
+        return [service(name, 10, mounts=(a_volume(),))] * has_database
+
+    toy = cluster(service("old", 30), service("web", 20), *database("db"))
+    toy.apply_app(service("web", 30, image="v2"), NEVER, *database("pg"))
+    toy.run(10)
+    (web,) = (
+        task for task in toy.state.tasks.values() if task.replica.service == "web" and task.ready
+    )
+    assert web.revision == 2
+
+
+def test_so_does_a_new_task_of_another_app():
+    toy = cluster(service("old", 40))
+    toy.apply_app(NEVER)
+    toy.run(4)
+    blog(toy, service("api", 40))
+    assert serving(toy) == ["api"]
+
+
+def test_none_is_kept_for_a_service_that_the_node_does_not_suit():
+    toy = cluster(service("db", 60, mounts=(a_volume(),)))
+    toy.apply_app(service("pg", 10, mounts=(a_volume(),)), service("typo", 60, placement=NOWHERE))
+    toy.run(4)
+    blog(toy, service("api", 40))
+    assert serving(toy) == ["api", "pg"]
+
+
+def test_a_dependency_that_is_down_gets_the_room_that_a_release_frees():
+    cache, report, web = service("cache", 40), service("report", 40), service("web", 1)
+    web = replace(web, depends_on=(Dependency(service="cache", condition=Condition.STARTED),))
+    toy = cluster(cache, report, web, nodes=2)
+    toy.silent += toy.where("cache/1")
+    toy.run(120, 4_000)
+    toy.apply_app(cache, replace(web, task=service("web", 2).task), service("new", 1))
+    toy.run(10)
+    assert serving(toy) == ["cache", "new", "web"]
+
+
+def test_the_work_for_a_renamed_global_service_grows_with_the_nodes(monkeypatch):
+    def releases(nodes):
+        db = replace(service("db", 40, mounts=(a_volume(),)), mode=Mode.GLOBAL)
+        toy, calls, release = cluster(db, nodes=nodes), [], Room.release
+        with monkeypatch.context() as patched:
+            patched.setattr(Room, "release", lambda *args: calls.append(release(*args)))
+            toy.apply_app(replace(db, name="pg"))
+            toy.run(2)
+        assert serving(toy) == ["pg"] * nodes
+        return len(calls)
+
+    assert releases(20) == 4 * releases(5) > 0
