@@ -1,6 +1,7 @@
 """Standard streams: a terminal, a full disk, and those that Node.js has made non-blocking."""
 
 import asyncio
+import contextlib
 import json
 import os
 import signal
@@ -284,5 +285,7 @@ def test_ctrl_c_at_a_question_is_an_interruption_and_ctrl_d_is_not(
             asked += os.read(outer, 1)
         if is_interrupt:
             running.send_signal(signal.SIGINT)
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                running.wait(5)  # else the end of input can overtake the signal
         os.write(outer, b"\x04")  # also ends a read that began just after the signal
     assert running.returncode == code
