@@ -42,6 +42,10 @@ class Resources:
             {kind: count for kind, count in both if count},
         )
 
+    def at_least(self, other: "Resources") -> "Resources":
+        """The larger amount of each resource."""
+        return self + other - self.at_most(other)
+
     def fits(self, room: "Resources") -> bool:
         """Whether this amount fits into *room*."""
         return (

@@ -75,5 +75,5 @@ class Waking:
 def _most(rooms: Iterable[Resources]) -> Resources | None:
     most = None
     for room in rooms:
-        most = room if most is None else most + room - most.at_most(room)
+        most = room if most is None else most.at_least(room)
     return most

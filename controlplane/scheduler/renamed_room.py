@@ -96,9 +96,10 @@ class Exchange:
                 if name not in one.served_nodes
                 and suitability.suits(one.service.spec.task.placement, name)
             ]
-            needed = free.at_most(sum((one.needs for one in here), Resources()))
+            sure = firm.get(name, Resources())  # also while an outgoing service uses some of it
+            needed = free.at_least(sure).at_most(sum((one.needs for one in here), Resources()))
             priority = max((one.service.spec.priority for one in here), default=0)
-            if (held := needed.at_most(firm.get(name, Resources()))) != Resources():
+            if (held := needed.at_most(sure)) != Resources():
                 yield Left(name, self._request(demands, held, priority), is_of_outgoing=False)
             if needed != held:
                 request = self._request(demands, needed - held, min(priority, lowest))
@@ -116,8 +117,11 @@ class Exchange:
         }
 
     def _used(self, node: NodeName, names: Collection[str]) -> Resources:
+        """Tasks that stop do not count: another task could claim their room already."""
         own = (one for one in self.state.tasks_at(node) if one.replica.owner.owner == self.app.key)
-        specs = (self.state.spec_of(one) for one in own if one.replica.service in names)
+        specs = (
+            self.state.spec_of(one) for one in own if one.wanted and one.replica.service in names
+        )
         return sum((one.reservations for one in specs), Resources())
 
     def _request(self, demands: Demands, needs: Resources, priority: int) -> PlacementRequest:

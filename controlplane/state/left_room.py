@@ -5,10 +5,11 @@ neither the new name of a service nor its old one could start (controlplane.sche
 """
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Final
 
 from controlplane.state.diffs import by_name
-from controlplane.state.tables import Release, State
+from controlplane.state.tables import App, Release, State
 from orb.ids import NodeName, ServiceKey
 from orb.lifecycle import ReleaseStatus
 from orb.resources import Resources
@@ -34,6 +35,15 @@ def left_room(
         if name in was_good and (held := _held_by(state, ServiceKey(*app, name))):
             found[name] = {**found.get(name, {}), **held}
     return found
+
+
+def with_node_names(app: App, names: Mapping[NodeName, NodeName]) -> App:
+    """The app after nodes have got other names."""
+    renamed = {
+        service: {names.get(node, node): needs for node, needs in room.items()}
+        for service, room in app.left_room.items()
+    }
+    return replace(app, left_room=renamed)
 
 
 def _held_by(state: State, key: ServiceKey) -> dict[NodeName, Resources]:

@@ -8,6 +8,7 @@ from controlplane.state.agent_versions import has_first_agent
 from controlplane.state.commands import Answer, Applied, Refused, RenameNode
 from controlplane.state.events import About
 from controlplane.state.kept_databases import is_on_each_node
+from controlplane.state.left_room import with_node_names
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import Node, Replica, State
 from orb.data_folders import database_mounts
@@ -153,6 +154,8 @@ def _rename_in_records(state: State, names: dict[NodeName, NodeName]) -> None:
             found_paths=paths(replica.found_paths),
         )
         indexes.put_replica(state, renamed)
+    for app in [each_app for each_app in state.apps.values() if each_app.left_room]:
+        state.apps[app.key] = with_node_names(app, names)
 
 
 def _all_nodes(replica: Replica) -> tuple[NodeName | None, ...]:

@@ -5,9 +5,16 @@ from dataclasses import replace
 import pytest
 
 from controlplane.scheduler.room import Room
-from controlplane.state.commands import ApplyApp
+from controlplane.state.commands import ApplyApp, RenameNode
 from orb.spec import Condition, Dependency, Mode, Placement
-from tests.factories import a_service_spec, a_task_spec, a_volume, an_app_spec, some_resources
+from tests.factories import (
+    a_service_spec,
+    a_task_spec,
+    a_volume,
+    an_app_spec,
+    joining,
+    some_resources,
+)
 from tests.reconcilers.test_joiners import Real
 
 NOWHERE = Placement(constraints=("node.labels.typo == 1",))
@@ -77,6 +84,47 @@ def test_a_dependency_that_is_down_gets_the_room_that_a_release_frees():
     toy.apply_app(cache, replace(web, task=service("web", 2).task), service("new", 1))
     toy.run(10)
     assert serving(toy) == ["cache", "new", "web"]
+
+
+def preempted(toy, seconds):
+    """The services whose tasks are preempted in that time, once for each task."""
+    toy.stops_slowly, found = True, {}
+    for _ in range(seconds):
+        toy.run(1)
+        found |= {t.id: t.replica.service for t in toy.state.tasks.values() if t.makes_room_for}
+    return sorted(found.values())
+
+
+def test_nothing_stops_for_room_that_would_then_be_kept():
+    db, tmp = service("db", 40, mounts=(a_volume(),)), service("tmp", 20)
+    toy = cluster(db)
+    toy.apply_app(db, tmp, NEVER)
+    toy.run(10)
+    toy.apply_app(service("pg", 20, mounts=(a_volume(),)), NEVER)
+    toy.run(10)
+    toy.do(ApplyApp(environment="default", spec=an_app_spec(service("api", 40), name="blog")))
+    assert preempted(toy, 20) == []
+
+
+def test_a_task_that_waits_cannot_claim_the_room_of_a_sidecar_that_stops():
+    def with_sidecar(name):
+        return service(name, 40), joining("side", name, replicas=1, needs=some_resources(cpus=12))
+
+    toy = cluster(*with_sidecar("old"))
+    blog(toy, service("api", 14))
+    toy.apply_app(*with_sidecar("new"))
+    assert (preempted(toy, 30).count("old"), serving(toy)) == (1, ["new", "side"])
+
+
+def test_the_room_follows_a_node_that_gets_another_name():
+    toy = cluster(service("files", 40, mounts=(a_volume(),)), nodes=2)
+    toy.apply_app(service("store", 70, mounts=(a_volume(),)))
+    toy.run(4)
+    toy.silent.append("n1")
+    toy.run(60, 4_000)
+    toy.do(RenameNode(node="n1", name="n9"))
+    (app,) = toy.state.apps.values()
+    assert app.left_room == {"files": {"n9": some_resources(cpus=40)}}
 
 
 def test_the_work_for_a_renamed_global_service_grows_with_the_nodes(monkeypatch):
