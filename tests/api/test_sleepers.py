@@ -61,9 +61,7 @@ def look_at(toy):
 def test_status_says_that_others_have_taken_its_room(spec, is_named):
     toy = asleep(spec)
     assert status(look_at(toy), Filter()).problems == ()
-    other = a_service_spec("other", replicas=1, task=a_task_spec(needs=NEEDS, placement=ON_N1))
-    toy.do(ApplyApp(environment="default", spec=an_app_spec(other, name="blog")))
-    toy.run(10)
+    fill_n1(toy)
     problem = (
         "shop.web: it cannot wake, so its requests would fail: n1, where its data lies, has too "
         "little room left"
@@ -121,3 +119,48 @@ def test_a_sidecar_that_could_not_follow_its_service_does_not_sleep(changes, sta
     container = replace(spec.task.container, volumes_from=("main",))
     spec = replace(spec, task=replace(spec.task, container=container))
     assert bool(why_one_stays(spec)) is stays
+
+
+def objection(toy):
+    return look_at(toy).waking.objection(toy.state.services[a_service_key()])
+
+
+def fill_n1(toy):
+    other = a_service_spec("other", replicas=1, task=a_task_spec(needs=NEEDS, placement=ON_N1))
+    toy.do(ApplyApp(environment="default", spec=an_app_spec(other, name="blog")))
+    toy.run(10)
+
+
+def test_it_names_what_is_wrong_with_the_node_of_its_data():
+    fast = Placement(constraints=("node.labels.slow != yes",))
+    toy = asleep(web(mounts=(a_volume(),), placement=fast))
+    toy.do(SetLabels(node="n1", labels={"slow": "yes"}))
+    assert objection(toy) == "n1, where its data lies, does not suit it"
+    toy.silent.append("n1")
+    toy.run(60, 4_000)
+    assert objection(toy) == "n1, where its data lies, takes no tasks now"
+
+
+def test_a_high_priority_displaces_nothing_on_a_cordoned_node():
+    toy = asleep(web(Priority.HIGH, mounts=(a_volume(),)))
+    fill_n1(toy)
+    toy.set_availability("n1", Availability.CORDONED)
+    assert objection(toy) == "n1, where its data lies, has too little room left"
+
+
+def test_a_cordoned_node_that_would_take_it_back_counts():
+    files = Mount(kind=MountKind.BIND, source="/srv/files", target="/files")
+    toy = asleep(web(mounts=(files,), placement=ON_N1))
+    toy.set_availability("n1", Availability.CORDONED)
+    assert objection(toy) == ""
+    toy.do(ChooseReplicas(service=a_service_key(), old=0, new=1))
+    toy.run(4)
+    assert toy.where("web/1") == ["n1"]
+
+
+def test_its_own_task_that_is_about_to_stop_is_not_in_its_way():
+    toy = Real(nodes=1)
+    toy.apply_app(web())
+    toy.run(40, 2_000)
+    toy.do(ChooseReplicas(service=a_service_key(), old=1, new=0))
+    assert objection(toy) == ""

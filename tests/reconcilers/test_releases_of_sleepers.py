@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from controlplane.reconcilers.returning import TRIES
 from controlplane.state.choices import ChooseReplicas
 from controlplane.state.commands import RemoveNode
 from orb.autoscale import Autoscale
@@ -85,3 +86,19 @@ def test_it_serves_beside_a_canary_also_after_its_last_node_was_removed():
     toy.apply_app(web("new", rollout=steps))
     toy.run(20)
     assert serving(toy) == ["new", "old"]
+
+
+def test_an_old_version_that_cannot_start_is_given_up():
+    toy = asleep(web("old"), nodes=2)
+    hangs, tried = toy.behaviour, set()
+
+    def behave(task):
+        if image_of(toy, task) != "old":
+            return hangs(task)
+        tried.add(task.id)
+        return failed(task)
+
+    toy.behaviour = behave
+    toy.apply_app(web("hangs"))
+    toy.run(120, 1_000)
+    assert len(tried) == TRIES

@@ -6,7 +6,8 @@ import pytest
 
 from controlplane.scheduler.room import Room
 from controlplane.state.commands import ApplyApp, RenameNode
-from orb.spec import Condition, Dependency, Mode, Placement
+from orb.lifecycle import ReleaseStatus
+from orb.spec import Condition, Dependency, Mode, Placement, Priority
 from tests.factories import (
     a_service_spec,
     a_task_spec,
@@ -139,3 +140,28 @@ def test_the_work_for_a_renamed_global_service_grows_with_the_nodes(monkeypatch)
         return len(calls)
 
     assert releases(20) == 4 * releases(5) > 0
+
+
+@pytest.mark.parametrize(("rules", "recorded"), [(2, []), (3, ["old"])])
+def test_no_room_is_recorded_before_all_servers_are_upgraded(rules, recorded):
+    toy = cluster(service("old", 40))
+    toy.state.rules = rules
+    toy.apply_app(service("new", 40))
+    (app,) = toy.state.apps.values()
+    assert list(app.left_room) == recorded
+
+
+def test_a_release_that_adds_nothing_gives_the_room_to_a_task_that_waits():
+    toy = cluster(service("old", 40), service("web", 1))
+    blog(toy, service("api", 40))
+    toy.apply_app(service("web", 2))
+    toy.run(4)
+    assert (serving(toy), toy.release()[1]) == (["api", "web"], ReleaseStatus.ROLLING)
+
+
+def test_a_priority_that_may_displace_a_removed_service_also_gets_its_room():
+    old = replace(service("old", 30), priority=Priority.LOW)
+    toy = cluster(old, service("web", 30))
+    blog(toy, service("api", 40))
+    toy.apply_app(service("web", 1), NEVER)
+    assert (preempted(toy, 30), serving(toy)) == (["old"], ["api", "web"])
