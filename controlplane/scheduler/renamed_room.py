@@ -39,7 +39,7 @@ class _Lack(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Exchange:
+class Turnover:
     """The services that an app has removed, added or brought back since its *good* release."""
 
     state: State
@@ -60,7 +60,7 @@ class Exchange:
 
     @cached_property
     def names(self) -> set[str]:
-        """These services, and those that must be on their nodes."""
+        """The removed, added and returned services, and those that must be on their nodes."""
         each = [{one.name for one in release.spec.services} for release in self.releases]
         found = set.union(*each) - set.intersection(*each) | {*self.app.left_room}
         ties = self.state.ties.get(self.app.key)
@@ -159,10 +159,10 @@ def _lack_of(state: State, service: Service) -> _Lack | None:
     return _Lack(service, sum(missing, Resources()), set()) if missing else None
 
 
-def exchanges(state: State) -> dict[AppKey, Exchange]:
+def turnovers(state: State) -> dict[AppKey, Turnover]:
     """The apps whose unfinished releases have removed a service."""
     return {
-        app.key: Exchange(state, app, good)
+        app.key: Turnover(state, app, good)
         for app in state.apps.values()
         if app.left_room and state.releases[app.key][app.release].status is not ReleaseStatus.DONE
         if (good := last_done(state, app.key, app.release)) is not None

@@ -27,7 +27,7 @@ from controlplane.scheduler.missing_members import (
 from controlplane.scheduler.named_homes import arrivals
 from controlplane.scheduler.own_data import is_spared
 from controlplane.scheduler.placement_request import Demands, PlacementRequest
-from controlplane.scheduler.renamed_room import exchanges
+from controlplane.scheduler.renamed_room import turnovers
 from controlplane.scheduler.room import Room
 from controlplane.scheduler.scores import best
 from controlplane.state import colocation, homes
@@ -74,11 +74,11 @@ class Reservations:
         for replica in coming:
             self.hold(_elsewhere(room, replica))
         self.hold(kept for kept in _for_return(room) if kept.replica not in coming)
-        self._exchanges = exchanges(room.state)
+        self._turnovers = turnovers(room.state)
         self._displaced: dict[AppKey, dict[int, Reservation]] = {}
         """The room of outgoing services by row; it is only held against some tasks."""
-        for app, exchange in self._exchanges.items():
-            for left in exchange.room(room.demands):
+        for app, turnover in self._turnovers.items():
+            for left in turnover.room(room.demands):
                 kept = Reservation(ReplicaKey(*app, "", 0), row_of[left.node], left.request)
                 if left.is_of_outgoing:
                     self._displaced.setdefault(app, {})[kept.row] = kept
@@ -87,10 +87,10 @@ class Reservations:
 
     def left_for(self, request: PlacementRequest) -> list[Reservation]:
         """The room of removed services that is held, and that *request* may use."""
-        exchange = self._exchanges.get(request.service.owner)
-        if exchange is None or not exchange.is_used_by(request.service):
+        turnover = self._turnovers.get(request.service.owner)
+        if turnover is None or not turnover.is_used_by(request.service):
             return []
-        return self._in_reach(self._kept.get(ReplicaKey(*exchange.app.key, "", 0), {}), request)
+        return self._in_reach(self._kept.get(ReplicaKey(*turnover.app.key, "", 0), {}), request)
 
     def closed_to(self, request: PlacementRequest) -> list[Reservation]:
         """The room of outgoing services that the next task of *request* may not use."""
@@ -98,7 +98,7 @@ class Reservations:
         return [
             kept
             for app, rows in self._displaced.items()
-            if self._exchanges[app].keeps_out(task)
+            if self._turnovers[app].keeps_out(task)
             for kept in self._in_reach(rows, request)
             if kept.request.priority >= request.priority
         ]
@@ -116,10 +116,10 @@ class Reservations:
         """Whether one of the victims is of a removed service that keeps its room against *task*."""
         state = self._room.state
         return any(
-            exchange.keeps_out(task) and task.priority <= state.services[key].spec.priority
+            turnover.keeps_out(task) and task.priority <= state.services[key].spec.priority
             for key in (state.tasks[one].replica.owner for one in victims)
-            if (exchange := self._exchanges.get(key.owner)) is not None
-            if key.service in exchange.app.outgoing
+            if (turnover := self._turnovers.get(key.owner)) is not None
+            if key.service in turnover.app.outgoing
         )
 
     def spared_by(self, request: PlacementRequest) -> Sequence[Reservation]:
