@@ -44,6 +44,8 @@ class Pass:
     """Demands without a suitable node: free room only shrinks during a pass."""
     _refusals: dict[tuple[Demand, bool], str] = field(default_factory=dict)
     """Demands without room, reservation or victims, with the reason."""
+    _kept_out: set[PlacementRequest] = field(default_factory=set)
+    """The groups that may not displace a removed service, although equal demands may."""
     _rows_explained: int = 0
     _down: set[PlacementRequest] = field(default_factory=set)
     """The groups of replicas that are down and whose turn is still to come."""
@@ -313,6 +315,7 @@ class Pass:
         victims, row = found
         stopped = tuple(victim.task for victim in victims)
         if self.reservations.spares_any(stopped, task):
+            self._kept_out.add(request)
             return None
         stopped += tuple(affinity.tasks_joining(self.state, stopped))
         joined = colocation.leaders_of(self.state, task)
@@ -335,7 +338,7 @@ class Pass:
         self._rows_explained += rows
         explained = self._rows_explained <= max(ROWS_EXPLAINED_MAX, rows)
         reason = str(refusal(self.room, request)) if explained else NO_ROOM
-        if plain and not self._spares(request):
+        if plain and not self._spares(request) and request not in self._kept_out:
             self._refusals[request.refusal_key] = reason
         return reason
 

@@ -137,7 +137,11 @@ class Turnover:
     def keeps_out(self, task: Task) -> bool:
         """Whether the task has waited since before the release, and that does not need it. If the
         release adds no service, it renames none."""
-        has_waited = task.created_at < self.releases[1].at
+        is_of_release = (
+            task.replica.owner.owner == self.app.key and task.revision > self.good.number
+        )
+        # Both times are equal once a clock that was ahead has been corrected.
+        has_waited = task.created_at <= self.releases[1].at and not is_of_release
         return has_waited and self._adds_service and not self.is_used_by(task.replica.owner)
 
     @cached_property

@@ -6,6 +6,7 @@ import pytest
 
 from controlplane.scheduler.room import Room
 from controlplane.state.commands import ApplyApp, RenameNode
+from controlplane.state.own_commands import CorrectTimes
 from orb.lifecycle import ReleaseStatus
 from orb.spec import Condition, Dependency, Mode, Placement, Priority
 from tests.factories import (
@@ -165,3 +166,16 @@ def test_a_priority_that_may_displace_a_removed_service_also_gets_its_room():
     blog(toy, service("api", 40))
     toy.apply_app(service("web", 1), NEVER)
     assert (preempted(toy, 30), serving(toy)) == (["old"], ["api", "web"])
+
+
+@pytest.mark.parametrize("is_set_back", [False, True])
+@pytest.mark.parametrize("cpus", [40, 41], ids=["the same needs", "other needs"])
+def test_a_rename_succeeds_whatever_the_needs_and_the_age_of_a_waiting_task(cpus, is_set_back):
+    toy = cluster(service("old", 40))
+    blog(toy, service("api", cpus))
+    toy.apply_app(service("new", 40))
+    if is_set_back:
+        toy.now -= 3_600_000
+        toy.do(CorrectTimes())
+    toy.run(10)
+    assert serving(toy) == ["new"]
