@@ -27,6 +27,7 @@ from controlplane.scheduler.pending import placement_requests
 from controlplane.scheduler.placement_request import Demands, PlacementRequest
 from controlplane.scheduler.reservations import Reservations
 from controlplane.scheduler.room import Room
+from controlplane.scheduler.serving_half import ServingHalves
 from controlplane.state.commands import AssignTasks, Single, StopTasks
 from controlplane.state.tables import Node, Service, State, Task
 from orb.ids import Millis
@@ -186,7 +187,7 @@ def decisions(
     """The duration for each group, and the CPU time of all."""
     candidates.refresh(state)
     room = Room(state, candidates, demands)
-    now = Pass(state, room, [], Reservations(room, {}), NewVolumes(state))
+    now = Pass(state, room, [], Reservations(room, {}), NewVolumes(state), ServingHalves(state, {}))
     groups = sorted(placement_requests(state, demands), key=lambda request: request.sort_key)
     each = []
     began = process_time()

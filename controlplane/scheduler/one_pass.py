@@ -15,6 +15,7 @@ from controlplane.scheduler.preempt import Preemption, costs_too_much, preempted
 from controlplane.scheduler.reservations import Reservation, Reservations
 from controlplane.scheduler.returning_apps import ReturningApps
 from controlplane.scheduler.room import Room
+from controlplane.scheduler.serving_half import ServingHalves
 from controlplane.scheduler.waiting_joiners import display_name
 from controlplane.state import colocation
 from controlplane.state.commands import TASKS_PER_COMMAND_MAX, AssignTasks, Single, StopTasks
@@ -24,6 +25,7 @@ from orb.ids import TaskId
 ROWS_EXPLAINED_MAX: Final = 50_000
 """Nodes examined for explanations in one pass; later groups get a short reason."""
 NO_ROOM: Final = "no suitable node has room; `orbctl describe` gives the reason for each node"
+OTHERS_FIRST: Final = "waits until each other new service of the release has a node"
 
 
 @dataclass(slots=True)
@@ -36,6 +38,7 @@ class Pass:
     """The groups for which other tasks are stopping."""
     reservations: Reservations
     new_volumes: NewVolumes
+    halves: ServingHalves
     commands: list[Single] = field(default_factory=list)
     pending: dict[TaskId, str] = field(default_factory=dict)
     _preemption: Preemption | None = None
@@ -44,8 +47,9 @@ class Pass:
     """Demands without a suitable node: free room only shrinks during a pass."""
     _refusals: dict[tuple[Demand, bool], str] = field(default_factory=dict)
     """Demands without room, reservation or victims, with the reason."""
-    _kept_out: set[PlacementRequest] = field(default_factory=set)
-    """The groups that may not displace a removed service, although equal demands may."""
+    _kept_out: dict[PlacementRequest, str] = field(default_factory=dict)
+    """The groups that may not displace a removed service, although equal demands may, with their
+    own reason if they have one."""
     _rows_explained: int = 0
     _down: set[PlacementRequest] = field(default_factory=set)
     """The groups of replicas that are down and whose turn is still to come."""
@@ -100,10 +104,12 @@ class Pass:
 
     def _settle(self, request: PlacementRequest) -> int:
         """Decide about the next tasks of *request*; returns their number."""
-        if why := request.blocked or self.new_volumes.why_it_waits(request):
+        why = request.blocked or self.new_volumes.why_it_waits(request)
+        if why := why or self.new_volumes.why_other_app_is_first(request):
             return self._leave(request, why)
-        if why := self.new_volumes.why_other_app_is_first(request):
-            return self._leave(request, why)
+        if self.halves.share(request) == 0:
+            self._keep_home(request)
+            return self._leave(request, OTHERS_FIRST)
         exchange_home(self.room, request)
         if count := self._place_beside_returning(request):
             return count
@@ -260,6 +266,12 @@ class Pass:
         self.reservations.hold(kept for kept in rest if kept.replica != alone.replica)
         return True
 
+    def _keep_home(self, request: PlacementRequest) -> None:
+        """Keep later tasks from the only node of one that lets others of its release go first."""
+        row = None if request.home is None else self.room.candidates.row_of.get(request.home)
+        if row is not None:
+            self.room.hold(request, row)
+
     def _leave(self, request: PlacementRequest, reason: str) -> int:
         """Leave all remaining tasks without a node; returns their number."""
         self.pending.update(dict.fromkeys(request.undecided_tasks, reason))
@@ -273,8 +285,11 @@ class Pass:
             and request.demand in self._full
         ):
             return []
-        count = len(request.tasks) - request.settled
+        left = len(request.tasks) - request.settled
+        count = min(left, self.halves.share(request) or left)
         rows = place(self.room, request, count)
+        if len(rows) == count < left:
+            request.tried_after = -1  # the others may fit too
         if rows:
             self._assign(request, rows)
         if len(rows) < count and _is_plain(request):
@@ -282,6 +297,8 @@ class Pass:
         return rows
 
     def _assign(self, request: PlacementRequest, rows: list[int]) -> None:
+        placed = request.tasks[request.settled : request.settled + len(rows)]
+        self.halves.note((*placed, *request.companion_tasks))
         why = why_there(self.room, request, rows)
         nodes = [self.room.candidates.names[row] for row in rows]
         for start in range(0, len(rows), TASKS_PER_COMMAND_MAX):
@@ -305,9 +322,11 @@ class Pass:
             return "the node with more room was taken meanwhile: no task stops for it"
         at = reachable(self.room, request)
         if self._preemption is None:
-            self._preemption = Preemption(self.room, request.priority, self.claims)
+            needed = self.halves.last_to_stop()
+            self._preemption = Preemption(self.room, request.priority, self.claims, needed)
         waits = self._preemption.reserve_freed_room(request, at)
         if waits is not None:
+            self.halves.note((task.id, *request.companion_tasks))
             return waits
         found = self._preemption.preempt(request, at)
         if found is None or costs_too_much(self.state, task, found[0]):
@@ -315,12 +334,17 @@ class Pass:
         victims, row = found
         stopped = tuple(victim.task for victim in victims)
         if self.reservations.spares_any(stopped, task):
-            self._kept_out.add(request)
+            self._kept_out[request] = ""
             return None
         stopped += tuple(affinity.tasks_joining(self.state, stopped))
         joined = colocation.leaders_of(self.state, task)
         if any(self.state.tasks[each].replica in joined for each in stopped):
             return None  # it could not start without that container
+        if why := self.halves.why_it_waits(request, stopped):
+            self._kept_out[request] = why
+            self._keep_home(request)
+            return None
+        self.halves.note((task.id, *request.companion_tasks), stopped)
         self.commands.append(
             StopTasks(tasks=stopped, reason=preempted_by(task), makes_room_for=task.id)
         )
@@ -330,6 +354,8 @@ class Pass:
         return self._preemption is not None and self._preemption.spares(request)
 
     def _refuse(self, request: PlacementRequest) -> str:
+        if own := self._kept_out.get(request):
+            return own
         plain = _is_plain(request)
         known = self._refusals.get(request.refusal_key) if plain else None
         if known is not None:

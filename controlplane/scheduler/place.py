@@ -13,6 +13,7 @@ from controlplane.scheduler.pending import placement_requests
 from controlplane.scheduler.placement_request import Demands, PlacementRequest
 from controlplane.scheduler.reservations import Reservations, coming
 from controlplane.scheduler.room import Room
+from controlplane.scheduler.serving_half import ServingHalves
 from controlplane.scheduler.shared_data import hold_back_writers
 from controlplane.state import colocation
 from controlplane.state.commands import Single
@@ -70,7 +71,9 @@ class Scheduler:
         last = [state.tasks[task].replica for one in waiting if one.gives_way for task in one.tasks]
         for key in (*last, *colocation.all_followers(state, last)):
             expected.pop(key, None)
-        return Pass(state, room, claims, Reservations(room, expected), NewVolumes(state))
+        reservations = Reservations(room, expected)
+        halves = ServingHalves(state, reservations.turnovers)
+        return Pass(state, room, claims, reservations, NewVolumes(state), halves)
 
 
 def schedule(state: State, now: Millis) -> Decision:

@@ -74,10 +74,10 @@ class Reservations:
         for replica in coming:
             self.hold(_elsewhere(room, replica))
         self.hold(kept for kept in _for_return(room) if kept.replica not in coming)
-        self._turnovers = turnovers(room.state)
+        self.turnovers = turnovers(room.state)
         self._displaced: dict[AppKey, dict[int, Reservation]] = {}
         """The room of outgoing services by row; it is only held against some tasks."""
-        for app, turnover in self._turnovers.items():
+        for app, turnover in self.turnovers.items():
             for left in turnover.room(room.demands):
                 kept = Reservation(ReplicaKey(*app, "", 0), row_of[left.node], left.request)
                 if left.is_of_outgoing:
@@ -87,7 +87,7 @@ class Reservations:
 
     def left_for(self, request: PlacementRequest) -> list[Reservation]:
         """The room of removed services that is held, and that *request* may use."""
-        turnover = self._turnovers.get(request.service.owner)
+        turnover = self.turnovers.get(request.service.owner)
         if turnover is None or not turnover.is_used_by(request.service):
             return []
         return self._in_reach(self._kept.get(ReplicaKey(*turnover.app.key, "", 0), {}), request)
@@ -98,7 +98,7 @@ class Reservations:
         return [
             kept
             for app, rows in self._displaced.items()
-            if self._turnovers[app].keeps_out(task)
+            if self.turnovers[app].keeps_out(task)
             for kept in self._in_reach(rows, request)
             if kept.request.priority >= request.priority
         ]
@@ -118,7 +118,7 @@ class Reservations:
         return any(
             turnover.keeps_out(task) and task.priority <= state.services[key].spec.priority
             for key in (state.tasks[one].replica.owner for one in victims)
-            if (turnover := self._turnovers.get(key.owner)) is not None
+            if (turnover := self.turnovers.get(key.owner)) is not None
             if key.service in turnover.app.outgoing
         )
 
