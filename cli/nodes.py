@@ -226,8 +226,8 @@ def warn_of_last_images(view: NodeView) -> None:
     if view.last_images:
         note(
             f"warning: {view.name} may have the last copy of the image of these services, which "
-            f"are scaled to 0: {plain(', '.join(view.last_images))}. To start them without this "
-            "node, apply them again from a machine that has or builds the image"
+            f"are scaled to 0 or between two runs: {plain(', '.join(view.last_images))}. To start "
+            "them without this node, apply them again from a machine that has or builds the image"
         )
 
 

@@ -101,7 +101,7 @@ class NodeView:
     tied_tasks: int = 0
     """While it is drained: the number of tasks that stay because of their data."""
     last_images: tuple[str, ...] = ()
-    """While it is drained: services scaled to 0 whose image no registry or staying node has."""
+    """While it is drained: idle services whose image no registry or staying node has."""
     idle_data: tuple[str, ...] = ()
     """While it is drained or silent: services and apps with data there that no replica uses."""
     databases: tuple[str, ...] = ()

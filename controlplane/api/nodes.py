@@ -148,8 +148,8 @@ def _is_spare(state: State, key: ReplicaKey) -> bool:
 
 
 def _turned_off_with_image(look: Look, node: Node) -> Iterator[str]:
-    """The services that a person has scaled to 0, and whose image may leave with a draining node.
-    They do not start by themselves, so they are no obstacle."""
+    """The periodic tasks and the services that a person has scaled to 0, whose image may leave with
+    a draining node. No request waits for them, so they are no obstacle."""
     for key in with_last_image(look, node) if node.availability is Availability.DRAINING else ():
         if look.state.services[key].spec.autoscale is None:
             yield full_name(key)

@@ -247,10 +247,14 @@ def is_in_trouble(view: ServiceView) -> bool:
 
 
 def why_it_cannot_wake(look: Look, view: ServiceView) -> str:
-    """Why a request would not start a service that sleeps; else empty."""
-    key = ServiceKey(view.environment, view.app, view.name)
-    service = look.state.services.get(key) if not view.desired else None
-    if service is None or service.spec.autoscale is None:
+    """Why a service that sleeps or a periodic task would not start again; else empty."""
+    service = look.state.services.get(ServiceKey(view.environment, view.app, view.name))
+    if service is None:
+        return ""
+    if service.spec.autoscale is None:
+        why = look.waking.objection(service)
+        return why and f"its next run cannot start: {why}"
+    if view.desired:
         return ""
     _, most = bounds_at(service.spec.autoscale, look.now)
     if not most:

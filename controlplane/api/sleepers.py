@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 
 from controlplane.api.look import Look
+from controlplane.api.waking import is_between_runs
 from controlplane.scheduler.process_nodes import PROCESSES
 from controlplane.state.tables import Node
 from orb.ids import ReplicaKey, ServiceKey
@@ -16,7 +17,8 @@ def with_last_node(look: Look, node: Node) -> Iterator[ServiceKey]:
     state, survey = look.state, look.survey
     is_open = any(one.schedulable for one in state.nodes.values())
     for key, service in state.services.items() if is_open else ():
-        if look.waking.objection(service) and survey.data_home(ReplicaKey(*key, 1)) is None:
+        is_stuck = service.spec.autoscale and look.waking.objection(service)
+        if is_stuck and survey.data_home(ReplicaKey(*key, 1)) is None:
             task = service.spec.task
             fits = task.reservations.fits(node.facts.capacity)
             if fits and survey.suitability.suits(task.placement, node.name):
@@ -30,7 +32,9 @@ def with_last_image(look: Look, node: Node) -> Iterator[ServiceKey]:
         return
     for key, service in state.services.items():
         pin = service.spec.task.container.image_digest
-        if service.spec.replicas or service.spec.is_global or not is_identity(pin):
+        if service.spec.is_global or not is_identity(pin):
+            continue
+        if service.spec.replicas and not is_between_runs(state, service):
             continue
         made = (task for task in state.tasks_in(ReplicaKey(*key, 1)) if task.container_id)
         ran = [task.node for task in made if state.spec_of(task).container.image_digest == pin]

@@ -1,4 +1,5 @@
-"""Whether a node would take the first replica of a service that sleeps. In doubt, one would.
+"""Whether a node would take the first replica of a service that sleeps, or of a periodic task.
+In doubt, one would.
 
 There can be thousands of such services, so each node is examined once for all of them.
 """
@@ -9,7 +10,8 @@ from dataclasses import dataclass, field
 from controlplane.reconcilers.survey import Survey
 from controlplane.state import colocation
 from controlplane.state.cordons import cordoned_home, keeps_data_users
-from controlplane.state.tables import Node, Service
+from controlplane.state.last_tasks import is_periodic
+from controlplane.state.tables import Node, Service, State
 from orb.colocation import joined_by
 from orb.ids import NodeName, ReplicaKey
 from orb.resources import Resources
@@ -25,9 +27,10 @@ class Waking:
     _largest: dict[tuple[Placement, int], Resources | None] = field(default_factory=dict)
 
     def objection(self, service: Service) -> str:
-        """Why the service could not wake; empty if it could, or does not sleep."""
+        """Why the service could not wake or run again; empty if it could, or is not idle."""
         state, task, key = self.survey.state, service.spec.task, ReplicaKey(*service.key, 1)
-        if service.spec.autoscale is None or service.spec.replicas or joined_by(task.container):
+        sleeps = service.spec.autoscale is not None and not service.spec.replicas
+        if not (sleeps or is_between_runs(state, service)) or joined_by(task.container):
             return ""
         if not all(one.ended for one in state.tasks_in(key)):
             return ""  # it still has its room
@@ -70,6 +73,14 @@ class Waking:
                     room -= state.spec_of(task).reservations
             self._rooms[node.name, priority] = room
         return self._rooms[node.name, priority]
+
+
+def is_between_runs(state: State, service: Service) -> bool:
+    """Whether it is a periodic task that has run, and has no task now."""
+    if not is_periodic(service.spec) or service.spec.is_global or not service.spec.replicas:
+        return False
+    tasks = [task for one in state.replicas_in(service.key) for task in state.tasks_in(one.key)]
+    return bool(tasks) and all(task.ended for task in tasks)
 
 
 def _most(rooms: Iterable[Resources]) -> Resources | None:

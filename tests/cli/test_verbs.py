@@ -495,8 +495,8 @@ def test_the_last_copy_of_an_image_gets_a_warning(
         0,
         (
             "warning: n1 may have the last copy of the image of these services, which are scaled "
-            "to 0: shop.db. To start them without this node, apply them again from a machine that "
-            "has or builds the image\n"
+            "to 0 or between two runs: shop.db. To start them without this node, apply them again "
+            "from a machine that has or builds the image\n"
         ),
     )
 

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field, replace
 import pytest
 
 from controlplane.api.look import Filter, Look
+from controlplane.api.nodes import nodes
 from controlplane.api.services import service_view
 from controlplane.api.status import status
 from controlplane.reconcilers.health import Health, health_of
@@ -12,7 +13,7 @@ from controlplane.reconcilers.next_steps import next_step
 from controlplane.state.tables import Task
 from orb.ids import Millis, ReplicaKey
 from orb.lifecycle import Availability, ReleaseStatus, TaskState
-from orb.spec import Dependency, Healthcheck, Mode, Port, RestartPolicy, ServiceSpec
+from orb.spec import Dependency, Healthcheck, Mode, Placement, Port, RestartPolicy, ServiceSpec
 from orb.work import Report
 from tests.api.looks import a_look
 from tests.factories import a_service_key, a_service_spec, a_task_spec
@@ -179,3 +180,28 @@ def test_a_failed_run_holds_up_no_release_of_a_service_that_only_needs_its_start
     toy.apply_app(periodic("v1", replicas=1), api("v2"))
     toy.run(120, 1_000)
     assert toy.release() == DONE
+
+
+def drained_between_runs(task) -> Runs:
+    toy = released(periodic("v1", replicas=1, task=task))
+    (run,) = toy.state.tasks.values()
+    assert (run.ended, run.node) == (True, "n1")
+    toy.set_availability("n1", Availability.DRAINING)
+    toy.run(10)
+    return toy
+
+
+@pytest.mark.parametrize(("holders", "named"), [(("n1",), ("shop.web",)), (("n1", "n2"), ())])
+def test_a_drain_names_its_last_image(holders, named) -> None:
+    task, pin = a_task_spec(), "sha256:" + "a" * 64
+    toy = drained_between_runs(replace(task, container=replace(task.container, image_digest=pin)))
+    (view,) = nodes(replace(toy.look(), image_holders={pin: holders}), Filter(name="n1"))
+    assert (view.last_images, view.obstacles) == (named, ())
+
+
+@pytest.mark.parametrize("constraints", [(), ("node.name == n1",)])
+def test_status_says_if_no_node_would_take_the_next_run(constraints) -> None:
+    toy = drained_between_runs(a_task_spec(placement=Placement(constraints=constraints)))
+    problem = "shop.web: its next run cannot start: no node that takes tasks suits it"
+    found = [one for one in status(toy.look(), Filter()).problems if one.startswith("shop")]
+    assert found == [problem] * len(constraints)
