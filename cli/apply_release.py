@@ -9,6 +9,7 @@ from cli.attached_files import refuse_taken_names, with_known_names
 from cli.finished_tools import repeated_tools, run_again
 from cli.kept_services import (
     finished_services,
+    notes_on_kept,
     notes_on_others,
     refuse_to_cut_short,
     running_services,
@@ -153,7 +154,13 @@ def _with_others(seen: Seen, spec: AppSpec, loaded: "Loaded", *, keep: bool) -> 
         whole = with_services_of(replace(now, services=others))
     refuse_moved_links(now, whole, declared, loaded.unselected_links)
     warn_of_names_left(now, whole, declared, loaded.unselected_links)
-    for message in notes_on_others(now, _as_held(whole, now, loaded), loaded.unselected, keep=keep):
+    held = _as_held(whole, now, loaded)
+    kept = {one.name for one in missing(whole.services, spec.services)}.difference(
+        loaded.unselected
+    )
+    for message in notes_on_others(now, held, loaded.unselected, keep=keep):
+        note(message)
+    for message in notes_on_kept(now, held, kept):
         note(message)
     return whole
 

@@ -120,6 +120,13 @@ def notes_on_others(
             yield f"{name} stays, but no longer waits for {', '.join(lost)}"
 
 
+def notes_on_kept(now: AppSpec, spec: AppSpec, names: Collection[str]) -> Iterator[str]:
+    """What *spec* does to the services with these *names*, which were to stay as they are."""
+    for service in (one for one in now.services if one.name in names):
+        if effect := _effect(service, now, spec, ()):
+            yield f"{service.name} was not applied, but {effect}"
+
+
 def running_services(spec: AppSpec, views: Iterable[ServiceView]) -> Collection[str]:
     """The servers and workers that have not ended for good; they may be starting."""
     counts = {view.name: view for view in views}

@@ -302,7 +302,10 @@ def _choose_app(apps: list[str], service: str, environment: str, *, changes: boo
         raise NotFound(
             f"{service!r} of {here.app!r}, whose manifest is here, is not in the environment "
             f"{environment!r}",
-            remedy=f"write {apps[0]}.{service} for the service of {apps[0]}",
+            remedy=(
+                f"another environment is -e ENV; write {apps[0]}.{service} for the service of "
+                f"{apps[0]}"
+            ),
         )
     return apps[0] if len(apps) == 1 else ""
 

@@ -93,6 +93,8 @@ def _own_variables(service: Entries, context: Context) -> tuple[dict[str, str], 
     node = service["environment"].node
     check_pairs(node, "`environment`", context)
     for name, place, value in pairs(node):
+        if not name and is_null(value) and isinstance(node, ListNode):
+            continue  # `- ${A:+B=1}` without A
         if not name or "\0" in name:
             context.problems.error(place, "a variable needs a name")
         elif not is_null(value):

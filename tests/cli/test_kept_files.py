@@ -229,3 +229,12 @@ def test_a_kept_step_that_restarts_with_the_named_service_stays_without_its_mani
     before = app(tmp_path, "a", web=at("ca"), warm={**JOB, **FOLLOWS}).app
     whole = only_web(before, app(tmp_path, "b", web=at("ca")), 0, desired=1, completed=1)
     assert [one.name for one in whole.services] == ["warm", "web"]
+
+
+@pytest.mark.parametrize("is_shared", [False, True])
+def test_a_note_names_an_unnamed_service_that_is_replaced(tmp_path, capsys, is_shared):
+    db = at("ca") if is_shared else {}
+    before, after = (app(tmp_path, one, web=at("ca"), db=db) for one in "ab")
+    only_web(before.app, after)
+    why = "it is replaced: it shares a volume, network, config or secret that changes"
+    assert capsys.readouterr().err == f"db was not applied, but {why}\n" * is_shared

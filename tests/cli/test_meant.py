@@ -92,7 +92,7 @@ def test_a_service_that_is_declared_here_is_not_taken_for_that_of_another_app(
     result = orbctl(*words)
     assert result.exit_code == 1
     assert "'web' of 'blog', whose manifest is here, is not in the environment" in result.stderr
-    assert "write shop.web for the service of shop" in result.stderr
+    assert "another environment is -e ENV; write shop.web for the service of shop" in result.stderr
     assert [call for call in CHANGES if cluster.asked(call)] == []
 
 

@@ -354,3 +354,9 @@ def test_extending_a_service_of_an_empty_file_is_a_warning(tmp_path: Path, file:
     assert [each.message for each in found.warnings] == [
         f"'{file}' is empty, so the service gets no settings from it"
     ]
+
+
+def test_a_variable_that_is_written_only_if_another_is_set_may_be_missing(tmp_path: Path) -> None:
+    manifest = "services:\n  web: {image: w, environment: ['${NOT_SET:+B=1}', C=2]}\n"
+    found = loaded(tmp_path, {"compose.yaml": manifest})
+    assert found.app.services[0].task.container.environment == {"C": "2"}
