@@ -30,10 +30,11 @@ from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.last_tasks import last_placed
 from controlplane.state.left_data import creates_named_volume
 from controlplane.state.other_apps import OtherApps
+from controlplane.state.records import Cause
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import State, Task
 from orb.ids import NodeName, ReplicaKey, TaskId
-from orb.lifecycle import Desired, NodeStatus
+from orb.lifecycle import Desired, NodeStatus, TaskState
 
 Siblings = tuple[tuple[NodeName, ...], str]
 """The nodes of a replica's other wanted tasks, and why its new task must wait for them, if so."""
@@ -117,10 +118,22 @@ def _is_marked(state: State, key: ReplicaKey) -> bool:
 
 
 def _way_back(state: State, task: Task, siblings: Siblings) -> tuple[bool, bool, bool]:
-    """Whether a replica that has served has left its room, may return smaller, or was preempted."""
+    """Whether a replica that has served has left its room, may return smaller, or has lost its
+    room to others."""
+    if not siblings[0] and _was_scaled_away(state, task):
+        return False, False, True
     left = _has_left_room(state, task.replica)
     smaller = left and not siblings[0] and _may_return_smaller(state, task)
     return left, smaller, not left and affinity.was_preempted(state, task.replica)
+
+
+def _was_scaled_away(state: State, task: Task) -> bool:
+    """Whether the replica returns after it was stopped for good. Its room was free for others."""
+    last = affinity.last_served(state, task.replica)
+    if last is None or task.cause is not Cause.NEW or last.state is not TaskState.STOPPED:
+        return False
+    has_sequel = last.successor or last.drained or last.beside or last.never_ready
+    return last.desired is Desired.STOP and not has_sequel
 
 
 def _home(state: State, task: Task, named: NamedHomes) -> NodeName | None:

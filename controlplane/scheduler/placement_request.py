@@ -117,7 +117,7 @@ class PlacementRequest:
     has_left_room: bool = False
     """Whether their last tasks have left room for these: not if preempted or their node is away."""
     was_preempted: bool = False
-    """Whether their last tasks were preempted: they leave others the room that these had."""
+    """Whether their last tasks were preempted or scaled away: others have had the room since."""
     may_return_smaller: bool = False
     """Whether they need more than the tasks that failed before them. Without room for these, the
     old version returns; it does not for a replica that has stopped for its update."""

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from controlplane.scheduler.room import Room
-from controlplane.state.commands import ApplyApp, RenameNode
+from controlplane.state.commands import ApplyApp, RenameNode, ReportTasks
 from controlplane.state.own_commands import CorrectTimes
 from orb.lifecycle import ReleaseStatus
 from orb.spec import Condition, Dependency, Mode, Placement, Priority
@@ -17,6 +17,7 @@ from tests.factories import (
     joining,
     some_resources,
 )
+from tests.reconcilers.settling import failed
 from tests.reconcilers.test_joiners import Real
 
 NOWHERE = Placement(constraints=("node.labels.typo == 1",))
@@ -179,3 +180,21 @@ def test_a_rename_succeeds_whatever_the_needs_and_the_age_of_a_waiting_task(cpus
         toy.do(CorrectTimes())
     toy.run(10)
     assert serving(toy) == ["new"]
+
+
+@pytest.mark.parametrize("crashes", [False, True])
+def test_a_service_that_is_scaled_up_again_leaves_a_database_its_room(crashes):
+    tool, db = (service(name, 40, mounts=(a_volume(name),)) for name in ("tool", "db"))
+    toy = cluster(tool)
+    toy.apply_app(replace(tool, replicas=0))
+    toy.run(10)
+    blog(toy, db)
+    toy.apply_app(tool)
+    toy.run(40, 2_000)
+    if crashes:
+        (running,) = (task for task in toy.state.tasks.values() if task.ready)
+        toy.do(ReportTasks(node=running.node, reports=(failed(running),)))
+    else:
+        blog(toy, service("db", 40, mounts=(a_volume("db"),), image="v2"))
+    toy.run(20)
+    assert serving(toy) == ["db"]
