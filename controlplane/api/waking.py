@@ -6,6 +6,7 @@ There can be thousands of such services, so each node is examined once for all o
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
+from typing import Final
 
 from controlplane.reconcilers.survey import Survey
 from controlplane.state import colocation
@@ -15,7 +16,10 @@ from controlplane.state.tables import Node, Service, State
 from orb.colocation import joined_by
 from orb.ids import NodeName, ReplicaKey
 from orb.resources import Resources
-from orb.spec import Placement
+from orb.spec import Placement, Priority
+
+_ANY_ROOM: Final = max(Priority) + 1
+"""The priority with which a periodic task is judged: others may have ended before its next run."""
 
 
 @dataclass(frozen=True)
@@ -34,7 +38,7 @@ class Waking:
             return ""
         if not all(one.ended for one in state.tasks_in(key)):
             return ""  # it still has its room
-        priority = colocation.priority(state, service.key)
+        priority = colocation.priority(state, service.key) if sleeps else _ANY_ROOM
         if (home := self.survey.data_home(key)) is not None:
             why = self._of_node(service, state.nodes.get(home), priority)
             return why and f"{home}, where its data lies, {why}"

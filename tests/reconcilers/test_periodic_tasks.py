@@ -10,13 +10,14 @@ from controlplane.api.services import service_view
 from controlplane.api.status import status
 from controlplane.reconcilers.health import Health, health_of
 from controlplane.reconcilers.next_steps import next_step
+from controlplane.state.commands import ApplyApp
 from controlplane.state.tables import Task
 from orb.ids import Millis, ReplicaKey
 from orb.lifecycle import Availability, ReleaseStatus, TaskState
 from orb.spec import Dependency, Healthcheck, Mode, Placement, Port, RestartPolicy, ServiceSpec
 from orb.work import Report
 from tests.api.looks import a_look
-from tests.factories import a_service_key, a_service_spec, a_task_spec
+from tests.factories import a_service_key, a_service_spec, a_task_spec, an_app_spec, some_resources
 from tests.reconcilers.settling import Toy, failed, runs_well
 
 HOUR_S = 3_600
@@ -205,3 +206,13 @@ def test_status_says_if_no_node_would_take_the_next_run(constraints) -> None:
     problem = "shop.web: its next run cannot start: no node that takes tasks suits it"
     found = [one for one in status(toy.look(), Filter()).problems if one.startswith("shop")]
     assert found == [problem] * len(constraints)
+
+
+def test_others_may_use_its_room_between_two_runs() -> None:
+    task = a_task_spec(needs=some_resources(cpus=60))
+    toy = released(periodic("v1", replicas=1, task=task))
+    toy.behaviour = runs_well
+    other = an_app_spec(a_service_spec("job", replicas=3, task=task), name="blog")
+    toy.do(ApplyApp(environment="default", spec=other))
+    toy.run(10)
+    assert status(toy.look(), Filter()).problems == ()
