@@ -9,7 +9,7 @@ from functools import cached_property
 from typing import NamedTuple
 
 from controlplane.scheduler.placement_request import Demands, PlacementRequest
-from controlplane.state.former_revisions import last_done
+from controlplane.state.former_revisions import data_of, last_done
 from controlplane.state.last_tasks import has_succeeded
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import App, Release, Service, State, Task
@@ -71,7 +71,40 @@ class Turnover:
     def users(self) -> set[str]:
         """The services that may use the room: these, and those that the release waits for."""
         changed = (name for name, one in self.services.items() if one.release > self.good.number)
-        waiting, found = sorted({*self.names, *changed}), {*self.names}
+        return self.names | self._dependencies({*self.names, *changed})
+
+    def data_nodes_closed_to(self, request: PlacementRequest) -> list[NodeName]:
+        """The nodes whose room is for a service that takes over data there: it has no other. They
+        are open to a higher priority, which would displace that service."""
+        return [
+            node
+            for node, (users, priority) in self._data_users.items()
+            if request.service.service not in users and request.priority <= priority
+        ]
+
+    @cached_property
+    def _data_users(self) -> dict[NodeName, tuple[set[str], int]]:
+        """By node, the heirs of its data that lack room with the services that they need, and the
+        lowest priority of these heirs."""
+        nodes: dict[str, list[NodeName]] = {}
+        for old in self.good.spec.services:
+            for data in data_of(old.task):
+                nodes.setdefault(data, []).extend(self.app.left_room.get(old.name, ()))
+        found: dict[NodeName, tuple[set[str], int]] = {}
+        ties = self.state.ties.get(self.app.key)
+        for name, new in self.services.items():
+            homes = [node for data in data_of(new.spec.task) for node in nodes.get(data, ())]
+            if homes and name in self.names and _lack_of(self.state, new) is not None:
+                unit = {name, *(ties.related_services(name) if ties and name in ties else ())}
+                needed = unit | self._dependencies(unit)
+                for node in homes:
+                    users, priority = found.get(node, (needed, new.spec.priority))
+                    found[node] = users | needed, min(priority, new.spec.priority)
+        return found
+
+    def _dependencies(self, names: Collection[str]) -> set[str]:
+        """The services that these wait for, also indirectly."""
+        waiting, found = sorted(names), set[str]()
         for name in waiting:
             service = self.services.get(name)
             needed = {one.service for one in service.spec.depends_on} if service else set()

@@ -90,7 +90,10 @@ class Reservations:
         turnover = self.turnovers.get(request.service.owner)
         if turnover is None or not turnover.is_used_by(request.service):
             return []
-        return self._in_reach(self._kept.get(ReplicaKey(*turnover.app.key, "", 0), {}), request)
+        left = self._in_reach(self._kept.get(ReplicaKey(*turnover.app.key, "", 0), {}), request)
+        row_of = self._room.candidates.row_of
+        closed = {row_of.get(node) for node in turnover.data_nodes_closed_to(request)}
+        return [kept for kept in left if kept.row not in closed]
 
     def closed_to(self, request: PlacementRequest) -> list[Reservation]:
         """The room of outgoing services that the next task of *request* may not use."""

@@ -132,8 +132,15 @@ class ServingHalves:
         return self._starting[key]
 
     def _started_unready(self, key: ServiceKey) -> set[ReplicaKey]:
-        replicas = (one.key for one in self._state.replicas_in(key))
-        return {one for one in replicas if one in self._awaited or _is_unready(self._state, one)}
+        state, service = self._state, self._state.services[key]
+        may_fail = bool(service.spec.update.max_failure_ratio and _ready(state, key))
+        replicas = (one.key for one in state.replicas_in(key))
+        return {
+            one
+            for one in replicas
+            if one in self._awaited
+            or _is_unready(service, last_placed(state, one), may_fail=may_fail)
+        }
 
     @cached_property
     def _awaited(self) -> set[ReplicaKey]:
@@ -142,10 +149,11 @@ class ServingHalves:
         return {task.replica for task in waiting if task and task.wanted and task.node is None}
 
 
-def _is_unready(state: State, key: ReplicaKey) -> bool:
-    """Whether its last placed task starts or has failed."""
-    task = last_placed(state, key)
-    return task is not None and (task.state is TaskState.FAILED or (task.wanted and not task.ready))
+def _is_unready(service: Service, task: Task | None, *, may_fail: bool) -> bool:
+    """Whether the task starts, or has failed with the newest version although it may not."""
+    if task is None or task.state is not TaskState.FAILED:
+        return task is not None and task.wanted and not task.ready
+    return task.revision == service.revision and not may_fail
 
 
 def _ready(state: State, key: ServiceKey) -> list[Task]:

@@ -10,7 +10,7 @@ from orb.lifecycle import ReleaseStatus, TaskState
 from orb.spec import Mode, Port, Priority, UpdateConfig, UpdateOrder
 from orb.traffic import Ingress, RolloutSpec
 from orb.work import BoundPort, Report
-from tests.factories import a_service_spec, a_task_spec, joining, some_resources
+from tests.factories import a_service_spec, a_task_spec, a_volume, joining, some_resources
 from tests.reconcilers.settling import failed
 from tests.reconcilers.test_joiners import Real
 
@@ -44,7 +44,7 @@ class Full(Real):
     def _behave(self, task):
         image = self.state.spec_of(task).container.image
         is_due = self.now - self.started.setdefault(task.id, self.now) >= START_MS
-        if is_due and image == "crashes":
+        if is_due and image in {"crashes", f"crashes as {task.replica.number}"}:
             return failed(task)
         is_ready = is_due and image != "hangs"
         return Report(task=task.id, state=TaskState.RUNNING, ready=is_ready, ports=BOUND)
@@ -162,6 +162,41 @@ def test_a_global_successor_that_waits_keeps_its_nodes():
     toy.apply_app(server("new", 0, cpus=30), small("more", 4, "more"))
     assert toy.fewest(["old", "new"]) >= [1]
     assert toy.release()[:2] == (2, ReleaseStatus.DONE)
+
+
+def test_failures_of_a_former_version_hold_nobody_back():
+    toy = Full(nodes=4).start(server("old", 4))
+    toy.apply_app(server("new", 4, cpus=2, image="crashes"))
+    toy.run(6)
+    toy.apply_app(server("new", 4))
+    toy.run(90, 1_000)
+    assert toy.release()[:2] == (3, ReleaseStatus.DONE)
+
+
+def test_nor_do_failures_that_the_release_allows():
+    toy = Full(nodes=4).start(server("old", 4))
+    new = server("new", 4, image="crashes as 1")
+    toy.apply_app(replace(new, update=UpdateConfig(max_failure_ratio=0.5)))
+    toy.run(40, 1_000)
+    assert len(toy.ready("new")) == 3
+
+
+@pytest.mark.parametrize(("image", "names"), [("good", ["new", "pg"]), ("crashes", ["old", "db"])])
+@pytest.mark.parametrize("nodes", [2, 3])
+def test_a_database_that_is_renamed_with_others_keeps_its_room(nodes, image, names):
+    def services(web, db, work, image):
+        data = a_task_spec(image="db", needs=some_resources(cpus=20), mounts=(a_volume(),))
+        return (
+            server(web, 2 * nodes - 1, cpus=20, image=image),
+            a_service_spec(db, replicas=1, task=data),
+            server(work, nodes, cpus=10, image="work", entry=None),
+        )
+
+    toy = Full(nodes=nodes, stops_slowly=True).start(*services("old", "db", "a", "good"))
+    toy.apply_app(*services("new", "pg", "b", image))
+    toy.run(150, 1_000)
+    assert toy.release()[1] is ReleaseStatus.DONE
+    assert [len(toy.ready(name)) for name in names] == [2 * nodes - 1, 1]
 
 
 def test_a_single_replica_is_displaced():

@@ -198,3 +198,30 @@ def test_a_service_that_is_scaled_up_again_leaves_a_database_its_room(crashes):
         blog(toy, service("db", 40, mounts=(a_volume("db"),), image="v2"))
     toy.run(20)
     assert serving(toy) == ["db"]
+
+
+def test_a_service_that_the_release_adds_leaves_a_renamed_database_its_room():
+    toy = cluster(service("db", 60, mounts=(a_volume(),)))
+    toy.stops_slowly = True
+    toy.apply_app(service("pg", 60, mounts=(a_volume(),)), service("added", 40))
+    toy.run(10)
+    assert serving(toy) == ["pg"]
+
+
+def test_a_step_that_the_renamed_database_waits_for_may_use_that_room():
+    step = service("step", 30)
+    after = (Dependency(service="step", condition=Condition.STARTED),)
+    toy = cluster(service("db", 60, mounts=(a_volume(),)))
+    toy.apply_app(replace(service("pg", 30, mounts=(a_volume(),)), depends_on=after), step)
+    toy.run(10)
+    assert serving(toy) == ["pg", "step"]
+
+
+def test_a_renamed_database_of_a_low_priority_is_not_started_and_displaced_in_turn():
+    db, pg = (
+        replace(service(name, 60, mounts=(a_volume(),)), priority=Priority.LOW)
+        for name in ("db", "pg")
+    )
+    toy = cluster(db)
+    toy.apply_app(pg, service("added", 40))
+    assert (preempted(toy, 20), serving(toy)) == ([], ["added"])
