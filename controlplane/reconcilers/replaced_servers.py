@@ -6,8 +6,7 @@ The new service has no former version to compare with, but must serve as the rem
 from collections.abc import Iterator
 
 from controlplane.reconcilers.task_survey import TaskSurvey
-from controlplane.routing.entry_points import ByEntryPoint
-from controlplane.routing.moved_entry_points import claimed_by
+from controlplane.routing.entry_points import ByEntryPoint, claimed_by
 from controlplane.scheduler.affinity import was_preempted
 from controlplane.state.former_revisions import in_last_done, is_off
 from controlplane.state.last_tasks import has_succeeded

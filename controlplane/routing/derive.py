@@ -8,12 +8,11 @@ from fractions import Fraction
 from typing import Final
 
 from controlplane.routing.detours import Detours, detours_of
-from controlplane.routing.entry_points import EntryPoints
+from controlplane.routing.entry_points import EntryPoints, first_port
 from controlplane.routing.host_certificates import awaits_certificate, certificate_of
 from controlplane.routing.moved_entry_points import (
     Kept,
     MovedEntryPoints,
-    first_port,
     is_reached,
     is_served,
 )

@@ -7,8 +7,7 @@ same. So calls by name keep the number that they ask for.
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from controlplane.routing.entry_points import ByEntryPoint, EntryPoint
-from controlplane.routing.moved_entry_points import entry_points_of
+from controlplane.routing.entry_points import ByEntryPoint, EntryPoint, entry_points_of
 from controlplane.routing.renumbered import (
     Numbered,
     gone_ports,

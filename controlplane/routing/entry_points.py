@@ -1,9 +1,11 @@
 """Entry points for requests, and a table that knows which of them overlap."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, Generic, TypeVar
 
 from controlplane.state import claims
+from controlplane.state.tables import Service
+from orb.spec import Protocol, PublishMode, ServiceSpec
 
 T = TypeVar("T")
 EntryPoint = claims.PortPlace | str
@@ -39,3 +41,27 @@ class ByEntryPoint(Generic[T]):
         """The value of this entry point, or else of one that overlaps it."""
         found = self.overlapping(entry_point)
         return found.get(entry_point, next(iter(found.values()), None))
+
+
+def claimed_by(service: Service) -> Iterator[EntryPoint]:
+    """The ports and host names of the service."""
+    yield from claims.places_of(service)
+    yield from (one.where for one in service.spec.ingress)
+
+
+def entry_points_of(spec: ServiceSpec) -> Mapping[EntryPoint, tuple[int, str]]:
+    """The entry points of a service, with the container port that answers each."""
+    first = first_port(spec)
+    entry_points: dict[EntryPoint, tuple[int, str]] = {
+        rule.where: (rule.port or first, "tcp") for rule in spec.ingress
+    }
+    for port in spec.task.ports:
+        if port.published and port.mode is PublishMode.INGRESS:
+            protocol = port.protocol.name.lower()
+            entry_points[claims.place_of(port, port.published)] = port.target, protocol
+    return entry_points
+
+
+def first_port(spec: ServiceSpec) -> int:
+    """The default port of the service; 0 if it has none."""
+    return next((port.target for port in spec.task.ports if port.protocol is Protocol.TCP), 0)

@@ -1,15 +1,23 @@
 """Ports and host names that a release moves: which service answers until it is done."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from functools import partial
+from functools import cache, partial
 from math import inf
 from typing import NamedTuple
 
 from controlplane.routing import moved_names
-from controlplane.routing.entry_points import NO_ENTRY_POINTS, ByEntryPoint, EntryPoint, EntryPoints
+from controlplane.routing.dropped_rules import dropped_rules
+from controlplane.routing.entry_points import (
+    NO_ENTRY_POINTS,
+    ByEntryPoint,
+    EntryPoint,
+    EntryPoints,
+    claimed_by,
+    entry_points_of,
+    first_port,
+)
 from controlplane.routing.new_paths import NewPaths, has_served
 from controlplane.routing.sleepers import lacks_node, wakes
-from controlplane.state import claims
 from controlplane.state.former_revisions import last_done
 from controlplane.state.indexes import served_by
 from controlplane.state.release_tasks import without_finished
@@ -17,7 +25,7 @@ from controlplane.state.tables import App, Service, State, Task
 from orb.ids import AppKey, ServiceKey
 from orb.lifecycle import NodeStatus, ReleaseStatus
 from orb.sidecars import inside_of, scaled_with
-from orb.spec import AppSpec, Protocol, PublishMode, ServiceSpec
+from orb.spec import AppSpec, ServiceSpec
 from orb.traffic import Ingress
 
 
@@ -255,12 +263,6 @@ def _claimed(services: Iterable[Service]) -> ByEntryPoint[bool]:
     return ByEntryPoint((one, True) for service in services for one in claimed_by(service))
 
 
-def claimed_by(service: Service) -> Iterator[EntryPoint]:
-    """The ports and host names of the service."""
-    yield from claims.places_of(service)
-    yield from (one.where for one in service.spec.ingress)
-
-
 def _is_whole(state: State, service: Service, revision: int | None = None) -> bool:
     """Whether all replicas get requests; with *revision*, only tasks of that revision count."""
     served = list(_served(state, service, revision))
@@ -348,7 +350,19 @@ def _moves(state: State, key: AppKey) -> _Moves:
                 moves.left.setdefault(name, {})[now] = None
                 kept = moves.kept.setdefault(spec.name, Kept(good.spec, spec, {}))
                 kept.entry_points[before] = None
+    _keep_dropped(state, good.spec, [state.services[ServiceKey(*key, one)] for one in stay], moves)
     return moves
+
+
+def _keep_dropped(state: State, good: AppSpec, staying: Sequence[Service], moves: _Moves) -> None:
+    """A service keeps a rule until those that get its requests by other rules are ready."""
+    services = state.services
+    is_whole = cache(lambda key: _is_whole(state, services[key], services[key].revision))
+    for spec, where, heir in dropped_rules(state, good, staying):
+        key = ServiceKey(*heir.key.owner, spec.name)
+        port = next(one.port for one in spec.ingress if one.where == where) or first_port(spec)
+        if not is_whole(heir.key) and _answers(state, key, (port, "tcp"), heir):
+            moves.kept.setdefault(spec.name, Kept(good, spec, {})).entry_points[where] = None
 
 
 def _widened(
@@ -360,24 +374,6 @@ def _widened(
         is_own = now not in found and any(one.name == service.spec.name for one in found.values())
         if is_own and _is_up(state, service):
             yield now
-
-
-def entry_points_of(spec: ServiceSpec) -> Mapping[EntryPoint, tuple[int, str]]:
-    """The entry points of a service, with the container port that answers each."""
-    first = first_port(spec)
-    entry_points: dict[EntryPoint, tuple[int, str]] = {
-        rule.where: (rule.port or first, "tcp") for rule in spec.ingress
-    }
-    for port in spec.task.ports:
-        if port.published and port.mode is PublishMode.INGRESS:
-            protocol = port.protocol.name.lower()
-            entry_points[claims.place_of(port, port.published)] = port.target, protocol
-    return entry_points
-
-
-def first_port(spec: ServiceSpec) -> int:
-    """The default port of the service; 0 if it has none."""
-    return next((port.target for port in spec.task.ports if port.protocol is Protocol.TCP), 0)
 
 
 def _answers(state: State, key: ServiceKey, port: tuple[int, str], heir: Service) -> bool:

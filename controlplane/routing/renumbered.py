@@ -3,8 +3,7 @@
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 
-from controlplane.routing.entry_points import ByEntryPoint, EntryPoint
-from controlplane.routing.moved_entry_points import entry_points_of
+from controlplane.routing.entry_points import ByEntryPoint, EntryPoint, entry_points_of
 from controlplane.routing.new_paths import above
 from controlplane.state import externals
 from controlplane.state.tables import Service, State

@@ -1,0 +1,89 @@
+"""Requests stay with a rule that a release drops, until their new service is ready."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.dispatcher.routes import Routes
+from controlplane.state.commands import ApplyApp
+from orb.lifecycle import TaskState
+from orb.spec import Port
+from orb.traffic import TLS_OFF, Ingress
+from orb.work import BoundPort, Report
+from tests.factories import a_service_spec, a_task_spec, an_app_spec
+from tests.reconcilers.test_joiners import Real
+
+BOUND = (BoundPort(container=80, host=32_000, address=""),)
+
+
+def serving(name, *urls):
+    rules = (Ingress(host=host, path=f"/{path}", tls=TLS_OFF) for host, path in map(_split, urls))
+    spec = a_service_spec(name, replicas=1, task=a_task_spec(ports=(Port(target=80),)))
+    return replace(spec, ingress=tuple(rules))
+
+
+def _split(url):
+    return url.partition("/")[::2]
+
+
+class Site:
+    """`web` has served at *before*; tasks of `new` are ready once the test says so."""
+
+    def __init__(self, before, *services):
+        self.toy, self.is_ready = Real(nodes=1), False
+        self.toy.behaviour = self._behave
+        self.routes = Routes(self.toy.state)
+        self.toy.apply_app(serving("web", before))
+        self.toy.run(40, 2_000)
+        self.routes.catch_up()
+        self.toy.apply_app(*services)
+
+    def _behave(self, task):
+        is_ready = self.is_ready or task.replica.service != "new"
+        return Report(task=task.id, state=TaskState.RUNNING, ready=is_ready, ports=BOUND)
+
+    def owner(self, url):
+        """The service that gets a request a moment later, also from a new leader."""
+        self.toy.run(1)
+        fresh = Routes(self.toy.state)
+        for routes in (self.routes, fresh):
+            routes.catch_up()
+        assert self.routes.of == fresh.of
+        host, path = _split(url)
+        found = sorted(
+            (rule.host == host, len(rule.path), key.service)
+            for key, route in fresh.of.items()
+            for rule in route.rules
+            if rule.host in {host, "*.test"} and f"/{path}".startswith(rule.path)
+        )
+        assert len({one[:2] for one in found}) == len(found), "two services have the same rule"
+        return found[-1][-1] if found else None
+
+
+@pytest.mark.parametrize(
+    ("before", "stays", "new", "url"),
+    [
+        ("a.test/", ["a.test/shop"], "a.test/api", "a.test/api/x"),
+        ("a.test/api", [], "a.test/", "a.test/api/x"),
+        ("a.test/", ["b.example/"], "*.test/", "a.test/x"),
+    ],
+    ids=["a longer path", "a shorter path", "any host"],
+)
+def test_the_former_service_answers_until_the_new_one_is_ready(before, stays, new, url):
+    site = Site(before, serving("web", *stays), serving("new", new))
+    first = site.owner(url)
+    site.is_ready = True
+    assert (first, site.owner(url)) == ("web", "new")
+
+
+def test_a_rule_whose_requests_nobody_gets_ends_at_once():
+    site = Site("a.test/admin", serving("web"), serving("new", "a.test/api"))
+    assert site.owner("a.test/admin") is None
+
+
+def test_another_app_may_take_the_rule_meanwhile():
+    site = Site("a.test/api", serving("web"), serving("new", "a.test/"))
+    first = site.owner("a.test/api")
+    blog = an_app_spec(serving("blog", "a.test/api"), name="blog")
+    site.toy.do(ApplyApp(environment="default", spec=blog))
+    assert (first, site.owner("a.test/api")) == ("web", "blog")
