@@ -399,6 +399,20 @@ BUGS = (
         NEIGHBOURS,
     ),
     Bug(
+        "rename-displaces-all",
+        "controlplane/scheduler/serving_half.py",
+        "return len(left - hit) < min(old.half, len(left))",
+        "return False",
+        "tests/reconcilers/test_random_renames.py",
+    ),
+    Bug(
+        "renamed-database-loses-room",
+        "controlplane/scheduler/renamed_room.py",
+        "if first := [one.needs for one in heirs if one.comes_before(request)]:",
+        "if first := []:",
+        "tests/reconcilers/test_random_renames.py",
+    ),
+    Bug(
         "waiter-displaces-renamed",
         "controlplane/scheduler/one_pass.py",
         "if self.reservations.spares_any(stopped, task):",

@@ -90,7 +90,7 @@ class Pass:
         """Like `_settle`, without the room of the replicas that it spares. Of two that are down and
         need the same node, the higher priority comes first."""
         is_first = request.is_down and request.home is not None
-        spared = self.reservations.closed_to(request)
+        spared = self.reservations.closed_to(request) + self.reservations.of_heirs(request)
         spared += () if is_first else self.reservations.spared_by(request)
         if not spared:
             return self._settle(request)
@@ -301,6 +301,7 @@ class Pass:
         self.halves.note((*placed, *request.companion_tasks))
         why = why_there(self.room, request, rows)
         nodes = [self.room.candidates.names[row] for row in rows]
+        self.reservations.note_placed(request, nodes)
         for start in range(0, len(rows), TASKS_PER_COMMAND_MAX):
             some = nodes[start : start + TASKS_PER_COMMAND_MAX]
             tasks = request.tasks[request.settled + start : request.settled + start + len(some)]
@@ -322,8 +323,8 @@ class Pass:
             return "the node with more room was taken meanwhile: no task stops for it"
         at = reachable(self.room, request)
         if self._preemption is None:
-            needed = self.halves.last_to_stop()
-            self._preemption = Preemption(self.room, request.priority, self.claims, needed)
+            least = self.halves.last_to_stop()
+            self._preemption = Preemption(self.room, request.priority, self.claims, least)
         waits = self._preemption.reserve_freed_room(request, at)
         if waits is not None:
             self.halves.note((task.id, *request.companion_tasks))

@@ -5,7 +5,7 @@ Everything is derived from the state in each pass. A victim records the task tha
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -29,8 +29,6 @@ COSTS: Final = 6
 """A victim can move (0), may lose its only run (2), or must wait for its node (4). The only replica
 of a service costs one more."""
 _CANNOT_MOVE: Final = 2
-_STILL_NEEDED: Final = 3
-"""The least cost of a task of a removed service that answers until its successor is ready."""
 
 
 class Victim(NamedTuple):
@@ -115,12 +113,12 @@ class Preemption:
     """The tasks on open nodes: which use room, which are stopping, and which could be preempted."""
 
     def __init__(
-        self, room: Room, top: int, claims: Sequence[PlacementRequest], needed: Collection[TaskId]
+        self, room: Room, top: int, claims: Sequence[PlacementRequest], least: Mapping[TaskId, int]
     ) -> None:
         """*top* is the highest priority of waiting tasks; only lower ones can be preempted.
-        *claims* are the groups for which others are stopping: their room is used last. The
-        *needed* tasks are the last victims of their priority."""
-        self._room, self._needed = room, needed
+        *claims* are the groups for which others are stopping: their room is used last. Some
+        tasks have a *least* cost."""
+        self._room, self._least = room, least
         self._victims: dict[int, list[Victim]] = {}
         self._going: dict[int, int] = {}
         """The number of stopping tasks per row."""
@@ -182,8 +180,7 @@ class Preemption:
                     going.add(row, number)
                     self._going[row] = self._going.get(row, 0) + 1
                     continue
-                least = _STILL_NEEDED * (task.id in self._needed)
-                level = COSTS * task.priority + max(cost, least)
+                level = COSTS * task.priority + max(cost, self._least.get(task.id, 0))
                 below[level].add(row, number)
                 victims.append(Victim(task.id, level, known[number], app))
                 if app is not None:

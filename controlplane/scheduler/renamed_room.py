@@ -3,9 +3,10 @@
 If a task that waits took that room, neither the new service nor the old one could run again.
 """
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 from functools import cached_property
+from itertools import product
 from typing import NamedTuple
 
 from controlplane.scheduler.placement_request import Demands, PlacementRequest
@@ -34,8 +35,20 @@ class _Lack(NamedTuple):
 
     service: Service
     needs: Resources
-    served_nodes: set[NodeName | None]
-    """The nodes on which a global service lacks nothing."""
+    placed_on: set[NodeName | None]
+    """The nodes of the other replicas. A global service lacks nothing there."""
+
+
+class _Heir(NamedTuple):
+    """A service that takes over data, and has no node yet."""
+
+    users: set[str]
+    """The service, and those without which it cannot start."""
+    priority: int
+    needs: Resources
+
+    def comes_before(self, request: PlacementRequest) -> bool:
+        return request.service.service not in self.users and request.priority <= self.priority
 
 
 @dataclass(frozen=True)
@@ -62,10 +75,7 @@ class Turnover:
     def names(self) -> set[str]:
         """The removed, added and returned services, and those that must be on their nodes."""
         each = [{one.name for one in release.spec.services} for release in self.releases]
-        found = set.union(*each) - set.intersection(*each) | {*self.app.left_room}
-        ties = self.state.ties.get(self.app.key)
-        tied = () if ties is None else (ties.related_services(n) for n in found if n in ties)
-        return found.union(*tied)
+        return self._with_tied(set.union(*each) - set.intersection(*each) | {*self.app.left_room})
 
     @cached_property
     def users(self) -> set[str]:
@@ -73,34 +83,49 @@ class Turnover:
         changed = (name for name, one in self.services.items() if one.release > self.good.number)
         return self.names | self._dependencies({*self.names, *changed})
 
-    def data_nodes_closed_to(self, request: PlacementRequest) -> list[NodeName]:
-        """The nodes whose room is for a service that takes over data there: it has no other. They
-        are open to a higher priority, which would displace that service."""
-        return [
-            node
-            for node, (users, priority) in self._data_users.items()
-            if request.service.service not in users and request.priority <= priority
-        ]
+    def room_of_heirs(
+        self, request: PlacementRequest, demands: Demands
+    ) -> Iterator[tuple[NodeName, PlacementRequest]]:
+        """The room that a user leaves to services which take over data: they have no other node. A
+        higher priority does not, because it would displace them."""
+        nodes = self._heirs if request.home is None else [request.home]
+        for node in nodes if self.is_used_by(request.service) else ():
+            heirs = self._heirs.get(node, {}).values()
+            if first := [one.needs for one in heirs if one.comes_before(request)]:
+                yield node, self._request(demands, sum(first, Resources()), request.priority)
+
+    def note_placed(self, services: Collection[ServiceKey], nodes: Iterable[NodeName]) -> None:
+        """Record that these services have got the nodes in this pass, and lack nothing there."""
+        for node, key in product(nodes, services):
+            self._heirs.get(node, {}).pop(key.service, None)
 
     @cached_property
-    def _data_users(self) -> dict[NodeName, tuple[set[str], int]]:
-        """By node, the heirs of its data that lack room with the services that they need, and the
-        lowest priority of these heirs."""
-        nodes: dict[str, list[NodeName]] = {}
+    def _heirs(self) -> dict[NodeName, dict[str, _Heir]]:
+        """By node, the services that take over its data and lack room."""
+        had: dict[str, dict[NodeName, Resources]] = {}
         for old in self.good.spec.services:
             for data in data_of(old.task):
-                nodes.setdefault(data, []).extend(self.app.left_room.get(old.name, ()))
-        found: dict[NodeName, tuple[set[str], int]] = {}
-        ties = self.state.ties.get(self.app.key)
+                had.setdefault(data, {}).update(self.app.left_room.get(old.name, {}))
+        found: dict[NodeName, dict[str, _Heir]] = {}
         for name, new in self.services.items():
-            homes = [node for data in data_of(new.spec.task) for node in nodes.get(data, ())]
-            if homes and name in self.names and _lack_of(self.state, new) is not None:
-                unit = {name, *(ties.related_services(name) if ties and name in ties else ())}
-                needed = unit | self._dependencies(unit)
-                for node in homes:
-                    users, priority = found.get(node, (needed, new.spec.priority))
-                    found[node] = users | needed, min(priority, new.spec.priority)
+            homes = {n: r for data in data_of(new.spec.task) for n, r in had.get(data, {}).items()}
+            if homes and name in self.names and (lack := _lack_of(self.state, new)) is not None:
+                for node in sorted(homes.keys() - lack.placed_on):
+                    found.setdefault(node, {})[name] = self._heir(new, homes[node])
         return found
+
+    def _heir(self, service: Service, had: Resources) -> _Heir:
+        unit = self._with_tied([service.key.service])
+        specs = (self.services[one].spec.task for one in unit & self.services.keys())
+        needs = sum((one.reservations for one in specs), Resources()).at_least(had)
+        users = self._with_tied(unit | self._dependencies(unit))
+        return _Heir(users | self._dependencies(users), service.spec.priority, needs)
+
+    def _with_tied(self, names: Collection[str]) -> set[str]:
+        """The services, and those that must be on their nodes."""
+        ties = self.state.ties.get(self.app.key)
+        tied = () if ties is None else (ties.related_services(n) for n in names if n in ties)
+        return set(names).union(*tied)
 
     def _dependencies(self, names: Collection[str]) -> set[str]:
         """The services that these wait for, also indirectly."""
@@ -126,7 +151,7 @@ class Turnover:
             here = [
                 one
                 for one in lacks
-                if name not in one.served_nodes
+                if not (one.service.spec.is_global and name in one.placed_on)
                 and suitability.suits(one.service.spec.task.placement, name)
             ]
             sure = firm.get(name, Resources())  # also while an outgoing service uses some of it
@@ -193,7 +218,7 @@ def _lack_of(state: State, service: Service) -> _Lack | None:
     if spec.is_global:
         return _Lack(service, spec.task.reservations, {*placed})
     missing = [spec.task.reservations] * (spec.replicas - len(placed))
-    return _Lack(service, sum(missing, Resources()), set()) if missing else None
+    return _Lack(service, sum(missing, Resources()), {*placed}) if missing else None
 
 
 def turnovers(state: State) -> dict[AppKey, Turnover]:

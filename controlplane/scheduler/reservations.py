@@ -90,10 +90,19 @@ class Reservations:
         turnover = self.turnovers.get(request.service.owner)
         if turnover is None or not turnover.is_used_by(request.service):
             return []
-        left = self._in_reach(self._kept.get(ReplicaKey(*turnover.app.key, "", 0), {}), request)
-        row_of = self._room.candidates.row_of
-        closed = {row_of.get(node) for node in turnover.data_nodes_closed_to(request)}
-        return [kept for kept in left if kept.row not in closed]
+        return self._in_reach(self._kept.get(ReplicaKey(*turnover.app.key, "", 0), {}), request)
+
+    def of_heirs(self, request: PlacementRequest) -> list[Reservation]:
+        """The part of that room which *request* leaves to services that take over data."""
+        room, turnover = self._room, self.turnovers.get(request.service.owner)
+        found = () if turnover is None else turnover.room_of_heirs(request, room.demands)
+        key, row_of = ReplicaKey(*request.service.owner, "", 0), room.candidates.row_of
+        return [Reservation(key, row_of[node], kept) for node, kept in found if node in row_of]
+
+    def note_placed(self, request: PlacementRequest, nodes: Iterable[NodeName]) -> None:
+        """Record that tasks of *request* and its companions have got these nodes."""
+        if (turnover := self.turnovers.get(request.service.owner)) is not None:
+            turnover.note_placed([one.service for one in (request, *request.companions)], nodes)
 
     def closed_to(self, request: PlacementRequest) -> list[Reservation]:
         """The room of outgoing services that the next task of *request* may not use."""

@@ -6,7 +6,7 @@ once, and nothing would answer until the first new one is ready.
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from controlplane.scheduler.placement_request import PlacementRequest
 from controlplane.scheduler.preempt import room_being_made
@@ -20,6 +20,10 @@ from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey, TaskId
 from orb.images import repository_of
 from orb.lifecycle import NodeStatus, TaskState
 from orb.mentions import aliases_in, plain
+
+_HALF_NEEDED: Final = 3
+_ALL_NEEDED: Final = 5
+"""Costs of victims, as in `preempt.COSTS`."""
 
 
 class _Serving(NamedTuple):
@@ -47,13 +51,18 @@ class ServingHalves:
             self._starting_in(key.owner).add(key)
         self._stopped |= _with_leaders(self._state, victims)
 
-    def last_to_stop(self) -> set[TaskId]:
-        """The tasks to keep, with their sidecars. Other tasks of removed services stop first."""
-        several = (one for app in self._serving.values() for one in app.values() if one.ready[1:])
-        kept = {task for one in several for task in one.ready[-one.half :]}
-        nodes = {node for task in kept if (node := self._state.tasks[task].node)}
-        there = (task for node in nodes for task in self._state.tasks_at(node))
-        return kept | {task.id for task in there if not kept.isdisjoint(task.beside)}
+    def last_to_stop(self) -> dict[TaskId, int]:
+        """The least costs of the tasks to keep and of their sidecars, so that other tasks of
+        removed services stop first. A successor without tasks yet will need the other half."""
+        state, kept = self._state, dict[TaskId, int]()
+        for old in (one for app in self._serving.values() for one in app.values()):
+            if not any(state.tasks_in(one.key) for one in state.replicas_in(old.successor)):
+                kept |= dict.fromkeys(old.ready, _ALL_NEEDED)
+            elif len(old.ready) > 1:
+                kept |= dict.fromkeys(old.ready[-old.half :], _HALF_NEEDED)
+        nodes = {node for task in kept if (node := state.tasks[task].node)}
+        there = (task for node in nodes for task in state.tasks_at(node))
+        return {task.id: kept[one] for task in there for one in task.beside if one in kept} | kept
 
     def share(self, request: PlacementRequest) -> int | None:
         """How many more of its tasks may get room; None for all. Only half of a service starts
@@ -84,8 +93,10 @@ class ServingHalves:
         """The service that starts, and for which *request* can wait. No service waits for its first
         task, because others may need that. An update does not wait: it would stop its old task."""
         key, own = request.service, self._state.tasks[request.tasks[request.settled]].replica
-        if self._is_incoming(key):
-            return key if any(one != own for one in self._starting_in(key)) else None
+        if self._is_incoming(key) and any(one != own for one in self._starting_in(key)):
+            return key
+        if key == old.successor:
+            return None
         can_wait = not request.current_nodes and _ready(self._state, key)
         return old.successor if can_wait and self._starting_in(old.successor) else None
 
@@ -119,11 +130,16 @@ class ServingHalves:
         found: dict[AppKey, dict[ServiceKey, _Serving]] = {}
         for app, turnover in self._turnovers.items():
             for old, new in dict.fromkeys(_successors(turnover)):
-                could_answer = _ready(state, new) and not self._started_unready(new)
-                if not could_answer and (ready := [task.id for task in _ready(state, old)]):
+                if not self._could_answer(new) and (ready := [t.id for t in _ready(state, old)]):
                     half = max(1, len(state.replicas_of_service[old]) // 2)
                     found.setdefault(app, {})[old] = _Serving(new, ready, half)
         return found
+
+    def _could_answer(self, key: ServiceKey) -> bool:
+        """Whether half of its replicas are ready, or all that have got room."""
+        state = self._state
+        ready, count = len(_ready(state, key)), len(state.replicas_of_service.get(key, ()))
+        return ready > 0 and (2 * ready >= count or not self._started_unready(key))
 
     def _starting_in(self, key: ServiceKey) -> set[ReplicaKey]:
         """The replicas that have been given room, also in this pass, and are not ready."""

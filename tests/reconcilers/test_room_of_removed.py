@@ -212,9 +212,10 @@ def test_a_step_that_the_renamed_database_waits_for_may_use_that_room():
     step = service("step", 30)
     after = (Dependency(service="step", condition=Condition.STARTED),)
     toy = cluster(service("db", 60, mounts=(a_volume(),)))
-    toy.apply_app(replace(service("pg", 30, mounts=(a_volume(),)), depends_on=after), step)
+    side = joining("side", "step", replicas=1, needs=some_resources(cpus=2))
+    toy.apply_app(replace(service("pg", 30, mounts=(a_volume(),)), depends_on=after), step, side)
     toy.run(10)
-    assert serving(toy) == ["pg", "step"]
+    assert serving(toy) == ["pg", "side", "step"]
 
 
 def test_a_renamed_database_of_a_low_priority_is_not_started_and_displaced_in_turn():
@@ -225,3 +226,13 @@ def test_a_renamed_database_of_a_low_priority_is_not_started_and_displaced_in_tu
     toy = cluster(db)
     toy.apply_app(pg, service("added", 40))
     assert (preempted(toy, 20), serving(toy)) == ([], ["added"])
+
+
+def test_a_global_service_that_has_its_data_keeps_no_further_room():
+    def logs(name):
+        return replace(service(name, 20, mounts=(a_volume(),)), mode=Mode.GLOBAL)
+
+    toy = cluster(logs("logs"), service("db", 40, mounts=(a_volume("db"),)))
+    toy.apply_app(logs("shipper"), NEVER, service("added", 40))
+    toy.run(20)
+    assert serving(toy) == ["added", "shipper"]
