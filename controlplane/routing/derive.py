@@ -9,7 +9,7 @@ from typing import Final
 
 from controlplane.routing.detours import Detours, detours_of
 from controlplane.routing.entry_points import EntryPoints, first_port
-from controlplane.routing.host_certificates import awaits_certificate, certificate_of
+from controlplane.routing.host_certificates import awaits_certificate, certificate_of, named_for
 from controlplane.routing.moved_entry_points import (
     Kept,
     MovedEntryPoints,
@@ -33,6 +33,7 @@ from orb.routes import (
     LISTENS_PER_SERVICE_MAX,
     NAMES_PER_SERVICE_MAX,
     PROTOCOLS,
+    RULES_PER_SERVICE_MAX,
     WEIGHT_FULL,
     Alias,
     Listen,
@@ -317,7 +318,15 @@ def _rules(
         yield from _for_successor(state, rules) if is_outgoing(state, service.key) else rules
     if kept is not None:
         others = [one for one in kept.spec.ingress if one.where in kept.entry_points]
-        yield from _for_successor(state, _rules_of(state, kept.spec, others, kept.release, {}))
+        room = RULES_PER_SERVICE_MAX - len(service.spec.ingress)  # nodes refuse a longer route
+        rules = _rules_of(state, kept.spec, others[: max(0, room)], kept.release, {})
+        yield from _for_successor(state, (_with_present_secret(state, one) for one in rules))
+
+
+def _with_present_secret(state: State, rule: Rule) -> Rule:
+    """A rule of an earlier release shows the secret that its host has now: it may be renewed."""
+    named = named_for(state, rule.host) if rule.certificate else ""
+    return replace(rule, certificate=named) if named else rule
 
 
 def _for_successor(state: State, rules: Iterable[Rule]) -> Iterator[Rule]:

@@ -1,7 +1,9 @@
 """Rules that a release drops while another service gets their requests by another rule, as when `/`
-is split into `/shop` and `/api`."""
+is split into `/shop` and `/api`. Only those requests stay: a rule may be dropped to close it."""
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from typing import NamedTuple
 
 from controlplane.routing.host_certificates import wildcard_of
 from controlplane.routing.new_paths import above
@@ -10,41 +12,41 @@ from orb.spec import AppSpec, ServiceSpec
 from orb.traffic import Ingress
 
 
-def dropped_rules(
-    state: State, good: AppSpec, staying: Sequence[Service]
-) -> Iterator[tuple[ServiceSpec, str, Service]]:
-    """Each *staying* service as in the *good* release, with a host and path that it has had and
-    that nobody has now, and with each other service whose new rule matches some of its requests."""
-    now = {one.key.service: {rule.where for rule in one.spec.ingress} for one in staying}
-    new = _new_rules(good, staying)
-    for spec in (one for one in good.services if new and one.name in now):
-        for old in spec.ingress:
-            if old.where in now[spec.name] or _is_claimed(state, old):
-                continue
-            for rule, heir in (*new.get(old.host, ()), *new.get(wildcard_of(old.host), ())):
-                if heir.key.service != spec.name and _share_paths(old, rule):
-                    yield spec, old.where, heir
+class Dropped(NamedTuple):
+    """Requests that go from one service to another."""
+
+    owner: ServiceSpec
+    """The former service, as in the last good release."""
+    rule: Ingress
+    """Its dropped rule, or the part of that which the new one has."""
+    heir: Service
 
 
-def _new_rules(
-    good: AppSpec, staying: Sequence[Service]
-) -> dict[str, list[tuple[Ingress, Service]]]:
-    """By host, the rules that their services have not had in the *good* release."""
-    had = {one.name: {rule.where for rule in one.ingress} for one in good.services}
-    new: dict[str, list[tuple[Ingress, Service]]] = {}
-    for service in staying:
-        for rule in service.spec.ingress:
-            if rule.where not in had.get(service.key.service, ()):
-                new.setdefault(rule.host, []).append((rule, service))
-    return new
+def dropped_rules(state: State, good: AppSpec, staying: Sequence[Service]) -> Iterator[Dropped]:
+    """The requests that move between the *staying* services by rules that *good* has not had."""
+    had = {rule.where: (one, rule) for one in good.services for rule in one.ingress}
+    now = {rule.where: (one, rule) for one in staying for rule in one.spec.ingress}
+    names = {one.key.service for one in staying}
+    unowned = {where: pair for where, pair in had.items() if where not in now}
+    claimed = _claimed(state, {rule.host for _, rule in unowned.values()})
+    dropped = {w: pair for w, pair in unowned.items() if pair[0].name in names and w not in claimed}
+    for owner, rule in dropped.values():
+        wider = next((where for where in _wider(rule) if where in now), None)
+        if wider is not None and wider not in had:
+            yield Dropped(owner, rule, now[wider][0])
+    for heir, part in (pair for where, pair in now.items() if dropped and where not in had):
+        former = next((where for where in above(part.where) if where in had), None)
+        if former in dropped and not (rule := dropped[former][1]).strip:
+            yield Dropped(dropped[former][0], replace(rule, path=part.path), heir)
 
 
-def _is_claimed(state: State, rule: Ingress) -> bool:
-    """Whether a service of any app has its host and path."""
-    rules = (one for each in state.hosted.get(rule.host, {}).values() for one in each)
-    return any(one.where == rule.where for one in rules)
+def _claimed(state: State, hosts: set[str]) -> set[str]:
+    """The paths of these hosts that services of any app have."""
+    each = (rules for host in hosts for rules in state.hosted.get(host, {}).values())
+    return {rule.where for rules in each for rule in rules}
 
 
-def _share_paths(one: Ingress, other: Ingress) -> bool:
-    first, second = (rule.where.removeprefix(rule.host) for rule in (one, other))
-    return first == second or first in above(second) or second in above(first)
+def _wider(rule: Ingress) -> Iterator[str]:
+    """The hosts and paths that get the requests of a rule without it, the best match first."""
+    at_any_host = replace(rule, host=wildcard_of(rule.host)).where
+    yield from (*above(rule.where), at_any_host, *above(at_any_host))

@@ -11,7 +11,7 @@ from orb.traffic import TLS_AUTO, TLS_OFF, Ingress
 def certificate_of(state: State, spec: AppSpec | None, ingress: Ingress) -> str:
     """The digest of the host's certificate; empty if there is none yet."""
     if ingress.tls == TLS_AUTO:
-        named = _named_for(state, ingress.host) or _of_wildcard(state, ingress.host)
+        named = named_for(state, ingress.host) or _of_wildcard(state, ingress.host)
         return named or certificates.digest_for(state, ingress.host)
     if ingress.tls == TLS_OFF or spec is None:
         return ""
@@ -26,7 +26,7 @@ def awaits_certificate(state: State, ingress: Ingress, digest: str) -> bool:
     return ingress.tls == TLS_AUTO and (not digest or is_trial)
 
 
-def _named_for(state: State, host: str) -> str:
+def named_for(state: State, host: str) -> str:
     """The certificate that a service has chosen for the host, which applies to all of the host: the
     one with the shortest path, then the first by name. Empty if there is none."""
     named = [
@@ -50,7 +50,7 @@ def _of_wildcard(state: State, host: str) -> str:
     rules = (one for mine in state.hosted.get(host, {}).values() for one in mine)
     if any(not one.path.strip("/") for one in rules):
         return ""
-    return _named_for(state, wildcard)
+    return named_for(state, wildcard)
 
 
 def shows_secret(state: State, host: str) -> bool:

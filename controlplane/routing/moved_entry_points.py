@@ -1,6 +1,7 @@
 """Ports and host names that a release moves: which service answers until it is done."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from functools import cache, partial
 from math import inf
 from typing import NamedTuple
@@ -355,14 +356,26 @@ def _moves(state: State, key: AppKey) -> _Moves:
 
 
 def _keep_dropped(state: State, good: AppSpec, staying: Sequence[Service], moves: _Moves) -> None:
-    """A service keeps a rule until those that get its requests by other rules are ready."""
-    services = state.services
-    is_whole = cache(lambda key: _is_whole(state, services[key], services[key].revision))
-    for spec, where, heir in dropped_rules(state, good, staying):
-        key = ServiceKey(*heir.key.owner, spec.name)
-        port = next(one.port for one in spec.ingress if one.where == where) or first_port(spec)
-        if not is_whole(heir.key) and _answers(state, key, (port, "tcp"), heir):
-            moves.kept.setdefault(spec.name, Kept(good, spec, {})).entry_points[where] = None
+    """A service keeps requests that another one gets by another rule, until that has been ready."""
+    services, parts = state.services, dict[str, list[Ingress]]()
+    is_due = cache(lambda key: _needs_no_stand_in(state, services[key]))
+    answers = cache(lambda key, port, heir: _answers(state, key, (port, "tcp"), services[heir]))
+    for owner, rule, heir in dropped_rules(state, good, staying):
+        key, port = ServiceKey(*heir.key.owner, owner.name), rule.port or first_port(owner)
+        if key != heir.key and not is_due(heir.key) and answers(key, port, heir.key):
+            kept = moves.kept.setdefault(owner.name, Kept(good, owner, {}))
+            kept.entry_points[rule.where] = None
+            moves.left.setdefault(heir.key.service, {})[rule.where] = None
+            parts.setdefault(owner.name, []).append(rule)
+    for name, more in parts.items():
+        kept = moves.kept[name]
+        rules = {one.where: one for one in (*kept.spec.ingress, *more)}
+        moves.kept[name] = kept._replace(spec=replace(kept.spec, ingress=tuple(rules.values())))
+
+
+def _needs_no_stand_in(state: State, heir: Service) -> bool:
+    """Whether it has been ready, or has no replica: then it is turned off, or needs a request."""
+    return not (heir.spec.replicas or heir.spec.is_global) or has_served(state, heir)[0]
 
 
 def _widened(

@@ -6,11 +6,13 @@ import pytest
 
 from controlplane.dispatcher.routes import Routes
 from controlplane.state.commands import ApplyApp
+from orb.contents import SecretSpec, digest_of
 from orb.lifecycle import TaskState
+from orb.routes import RULES_PER_SERVICE_MAX
 from orb.spec import Port
 from orb.traffic import TLS_OFF, Ingress
 from orb.work import BoundPort, Report
-from tests.factories import a_service_spec, a_task_spec, an_app_spec
+from tests.factories import a_service_key, a_service_spec, a_task_spec, an_app_spec
 from tests.reconcilers.test_joiners import Real
 
 BOUND = (BoundPort(container=80, host=32_000, address=""),)
@@ -29,11 +31,11 @@ def _split(url):
 class Site:
     """`web` has served at *before*; tasks of `new` are ready once the test says so."""
 
-    def __init__(self, before, *services):
+    def __init__(self, before, *services, others=()):
         self.toy, self.is_ready = Real(nodes=1), False
         self.toy.behaviour = self._behave
         self.routes = Routes(self.toy.state)
-        self.toy.apply_app(serving("web", before))
+        self.toy.apply_app(serving("web", *before.split()), *others)
         self.toy.run(40, 2_000)
         self.routes.catch_up()
         self.toy.apply_app(*services)
@@ -87,3 +89,50 @@ def test_another_app_may_take_the_rule_meanwhile():
     blog = an_app_spec(serving("blog", "a.test/api"), name="blog")
     site.toy.do(ApplyApp(environment="default", spec=blog))
     assert (first, site.owner("a.test/api")) == ("web", "blog")
+
+
+def test_the_rest_of_a_split_rule_ends_at_once():
+    site = Site("a.test/", serving("web", "a.test/shop"), serving("new", "a.test/api"))
+    assert [site.owner(f"a.test/{one}") for one in ("admin", "shop", "api")] == [None, "web", "web"]
+
+
+def test_a_rule_ends_at_once_if_its_requests_go_to_one_that_was_there():
+    front = serving("front", "a.test/")
+    site = Site("a.test/admin", serving("web"), serving("new", "a.test/"), others=[front])
+    assert site.owner("a.test/admin") == "front"
+
+
+def test_a_rule_does_not_return_when_the_new_service_is_unready_again():
+    site = Site("a.test/api", serving("web"), serving("new", "a.test/"))
+    site.is_ready = True
+    site.owner("a.test/api")
+    site.is_ready = False
+    assert site.owner("a.test/api") == "new"
+
+
+def test_a_service_without_replicas_gets_its_requests_at_once():
+    new, slow = serving("other", "a.test/"), serving("new")
+    site = Site("a.test/api", serving("web"), replace(new, replicas=0), slow)
+    assert site.owner("a.test/api") == "other"
+
+
+def test_a_route_never_has_more_rules_than_nodes_take():
+    hosts = [f"h{number}.test/" for number in range(RULES_PER_SERVICE_MAX // 2 + 1)]
+    web = serving("web", *(f"{host}shop" for host in hosts))
+    site = Site(" ".join(hosts), web, serving("new", *(f"{host}api" for host in hosts)))
+    assert site.owner("h0.test/api") == "web"
+    assert len(site.routes.of[a_service_key()].rules) == RULES_PER_SERVICE_MAX
+
+
+def test_a_rule_that_stays_shows_a_renewed_secret():
+    site = Site("a.test/", serving("web", "a.test/"))
+    for content, urls in ((b"old", ["a.test/"]), (b"new", ["a.test/shop", "a.test/api"])):
+        services = [serving(name, url) for name, url in zip(("web", "new"), urls, strict=False)]
+        secure = (replace(one, ingress=(replace(*one.ingress, tls="cert"),)) for one in services)
+        secret = SecretSpec(name="cert", digest=digest_of(content))
+        spec = replace(an_app_spec(*secure), secrets=(secret,))
+        site.toy.do(ApplyApp(environment="default", spec=spec, contents=(content,)))
+        site.toy.run(40, 2_000)
+    assert site.owner("a.test/api") == "web"
+    shown = {rule.certificate for route in site.routes.of.values() for rule in route.rules}
+    assert shown == {digest_of(b"new")}
