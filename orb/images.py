@@ -93,6 +93,12 @@ def full_name(image: str) -> str:
     return f"{host}/{path}"
 
 
+def is_same_name(one: str, other: str) -> bool:
+    """Whether both have the same repository and tag. An engine lists `docker.io/a/b` as `a/b`."""
+    ends = {name.removeprefix(repository_of(name)) for name in (one, other)}
+    return len(ends) == 1 and full_name(one) == full_name(other)
+
+
 def platform_of(system: object, arch: object) -> str:
     """The platform of an image, `os/arch`; empty if the image does not name it. As in Docker, it
     then runs on all nodes."""

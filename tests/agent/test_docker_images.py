@@ -314,6 +314,19 @@ def test_an_image_that_the_containerd_store_has_pulled_by_digest_is_removed() ->
     assert engine.images == {}
 
 
+@pytest.mark.parametrize(
+    ("name", "is_removed"),
+    [("app:1", True), ("docker.io/library/app:1", True), ("app:2", False), ("", False)],
+)
+def test_an_image_is_removed_however_its_name_is_written(name: str, *, is_removed: bool) -> None:
+    engine, pin = Loading({}), "sha256:" + "1" * 64
+    engine.images = {one: {"Id": pin, "RepoTags": ["app:1"]} for one in (pin, "app:1")}
+
+    run(Images(engine).remove(pin, name))
+
+    assert ("app:1" not in engine.images) == is_removed
+
+
 class BehindFirewall(Loading):
     """An engine whose questions to registries are dropped."""
 

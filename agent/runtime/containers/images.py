@@ -28,6 +28,7 @@ from orb.images import (
     Login,
     digest_in,
     is_identity,
+    is_same_name,
     pinned_name,
     platform_of,
     received_name,
@@ -256,7 +257,7 @@ class Images:
         made = {"ancestor": identity}
         if await self._engine.read(api.containers, all=True, limit=1, filters=made):
             raise RuntimeFailure("a container is made of it")
-        ours = [tag for tag in tags if _is_ours(tag, pin) or tag == name]
+        ours = [tag for tag in tags if _is_ours(tag, pin) or is_same_name(tag, name)]
         if len(ours) == len(tags):
             ours += found.get("RepoDigests") or ()
             ours = ours or [identity]
