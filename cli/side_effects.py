@@ -11,6 +11,7 @@ from cli.repeated_work import repeated_by_undo
 from cli.scope import confirm
 from cli.screen import note
 from orb.errors import OrbError
+from orb.sidecars import inside_of
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
@@ -89,20 +90,30 @@ async def what_runs_again(
 
 
 async def what_stops_serving(client: "Client", view: "ServiceView", count: int) -> str:
-    """A message if only replicas that are not ready remain of a service with data; else empty.
-    Surplus replicas without data serve on."""
-    if not (0 < count < view.desired and 0 < view.ready < view.desired):
+    """A message if only replicas that are not ready remain of a service with data, or of one of its
+    sidecars; else empty. Other surplus replicas serve on."""
+    if not (0 < count < view.desired and view.ready):
         return ""
+    found = await client.describe(view.environment, view.app, "app")
+    specs = found.spec.services if found.spec else ()
+    has_data = view.keeps or any(one.name == view.name and one.is_stateful for one in specs)
+    sidecars = {one.name for one in specs if view.name in dict(inside_of(one)) and not one.is_job}
+    others = (one for one in found.services if one.name in sidecars)
+    for each in (*((view,) if has_data else ()), *others):
+        if (first := await _first_ready(client, each)) > count:
+            removed = "" if each is view else f" of {view.name}, in which it runs,"
+            return (
+                f"this stops every replica of {each.name} that is ready: the highest numbers"
+                f"{removed} are removed, and {each.name}/{first} is the first that is ready "
+                "(`orbctl status` says why)"
+            )
+    return ""
+
+
+async def _first_ready(client: "Client", view: "ServiceView") -> int:
+    """The lowest number of a ready replica; 0 if all or none are ready."""
+    if not 0 < view.ready < view.desired:
+        return 0
     query = Query(kind="replicas", environment=view.environment, app=view.app, service=view.name)
     replicas = cast("tuple[ReplicaView, ...]", await client.get(query))
-    first = min((one.replica for one in replicas if one.ready), default=0)
-    if first <= count:
-        return ""
-    spec = (await client.describe(view.environment, view.app, "app")).spec
-    services = spec.services if spec else ()
-    if not (view.keeps or any(one.name == view.name and one.is_stateful for one in services)):
-        return ""
-    return (
-        f"this stops every replica of {view.name} that is ready: the highest numbers are removed, "
-        f"and {view.name}/{first} is the first that is ready (`orbctl status` says why)"
-    )
+    return min((one.replica for one in replicas if one.ready), default=0)

@@ -29,7 +29,7 @@ from tests.cli.fake_control import (
     a_replica_view,
     a_service_view,
 )
-from tests.factories import a_service_spec, a_volume, an_app_spec
+from tests.factories import a_service_spec, a_volume, an_app_spec, joining
 
 MANIFEST = "application: shop\nimage: app:v1\nreplicas: 3\nport: 80\n"
 
@@ -694,6 +694,23 @@ def test_scale_warns_if_no_ready_replica_with_data_remains(
     warning = (
         "warning: this stops every replica of web that is ready: the highest numbers are removed, "
         "and web/3 is the first that is ready (`orbctl status` says why)\n"
+    )
+    assert (result.exit_code, result.stderr) == (0, warning * warns)
+
+
+@pytest.mark.parametrize(("ready", "warns"), [(3, True), (2, False)])
+def test_scale_warns_if_no_replica_with_a_ready_sidecar_remains(orbctl, cluster, ready, warns):
+    side = a_service_view("side", desired=3, ready=1)
+    cluster.services = [a_service_view("web", desired=3, ready=3), side]
+    cluster.replicas = [a_replica_view(n, service="side", ready=n == ready) for n in (1, 2, 3)]
+    spec = an_app_spec(a_service_spec("web", replicas=3), joining())
+    cluster.description.spec.CopyFrom(to_message(spec, types_pb2.AppSpec))
+    cluster.description.services.append(to_message(side, types_pb2.ServiceView))
+    result = orbctl("scale", "web=2", "-d")
+    warning = (
+        "warning: this stops every replica of side that is ready: the highest numbers of web, in "
+        "which it runs, are removed, and side/3 is the first that is ready (`orbctl status` says "
+        "why)\n"
     )
     assert (result.exit_code, result.stderr) == (0, warning * warns)
 
