@@ -312,13 +312,13 @@ def _rules(
     state: State, service: Service, left: EntryPoints, kept: Kept | None, detours: Detours
 ) -> Iterator[Rule]:
     """The rules in the spec, without those *left* to other services and with those *kept*."""
-    if service.spec.ingress:
-        mine = [one for one in service.spec.ingress if one.where not in left]
+    mine = [one for one in service.spec.ingress if one.where not in left]
+    if mine:
         rules = _rules_of(state, service.spec, mine, app_spec_of(state, service.key), detours)
         yield from _for_successor(state, rules) if is_outgoing(state, service.key) else rules
     if kept is not None:
         others = [one for one in kept.spec.ingress if one.where in kept.entry_points]
-        room = RULES_PER_SERVICE_MAX - len(service.spec.ingress)  # nodes refuse a longer route
+        room = RULES_PER_SERVICE_MAX - len(mine)  # nodes refuse a longer route
         rules = _rules_of(state, kept.spec, others[: max(0, room)], kept.release, {})
         yield from _for_successor(state, (_with_present_secret(state, one) for one in rules))
 

@@ -28,16 +28,27 @@ def dropped_rules(state: State, good: AppSpec, staying: Sequence[Service]) -> It
     now = {rule.where: (one, rule) for one in staying for rule in one.spec.ingress}
     names = {one.key.service for one in staying}
     unowned = {where: pair for where, pair in had.items() if where not in now}
-    claimed = _claimed(state, {rule.host for _, rule in unowned.values()})
+    hosts = {host for _, rule in unowned.values() for host in (rule.host, wildcard_of(rule.host))}
+    claimed = _claimed(state, hosts)
+    before = had.keys() | (claimed - now.keys())
     dropped = {w: pair for w, pair in unowned.items() if pair[0].name in names and w not in claimed}
     for owner, rule in dropped.values():
-        wider = next((where for where in _wider(rule) if where in now), None)
-        if wider is not None and wider not in had:
+        wider = next((where for where in _wider(rule) if where in claimed), None)
+        if wider is not None and wider in now and wider not in had:
             yield Dropped(owner, rule, now[wider][0])
     for heir, part in (pair for where, pair in now.items() if dropped and where not in had):
-        former = next((where for where in above(part.where) if where in had), None)
+        former = next((where for where in above(part.where) if where in before), None)
         if former in dropped and not (rule := dropped[former][1]).strip:
             yield Dropped(dropped[former][0], replace(rule, path=part.path), heir)
+
+
+def has_taken_over(state: State, heir: Service, good: int) -> bool:
+    """Whether it has been ready since release *good*. One without replicas need not: it is turned
+    off, or needs a request to start."""
+    tasks = (task for one in state.replicas_in(heir.key) for task in state.tasks_in(one.key))
+    served = (task.revision for task in tasks if task.ready or task.served_since is not None)
+    has_served = any(one > good or one == heir.revision for one in served)
+    return has_served or not (heir.spec.replicas or heir.spec.is_global)
 
 
 def _claimed(state: State, hosts: set[str]) -> set[str]:

@@ -7,7 +7,7 @@ from math import inf
 from typing import NamedTuple
 
 from controlplane.routing import moved_names
-from controlplane.routing.dropped_rules import dropped_rules
+from controlplane.routing.dropped_rules import dropped_rules, has_taken_over
 from controlplane.routing.entry_points import (
     NO_ENTRY_POINTS,
     ByEntryPoint,
@@ -22,7 +22,7 @@ from controlplane.routing.sleepers import lacks_node, wakes
 from controlplane.state.former_revisions import last_done
 from controlplane.state.indexes import served_by
 from controlplane.state.release_tasks import without_finished
-from controlplane.state.tables import App, Service, State, Task
+from controlplane.state.tables import App, Release, Service, State, Task
 from orb.ids import AppKey, ServiceKey
 from orb.lifecycle import NodeStatus, ReleaseStatus
 from orb.sidecars import inside_of, scaled_with
@@ -351,19 +351,19 @@ def _moves(state: State, key: AppKey) -> _Moves:
                 moves.left.setdefault(name, {})[now] = None
                 kept = moves.kept.setdefault(spec.name, Kept(good.spec, spec, {}))
                 kept.entry_points[before] = None
-    _keep_dropped(state, good.spec, [state.services[ServiceKey(*key, one)] for one in stay], moves)
+    _keep_dropped(state, good, [state.services[ServiceKey(*key, one)] for one in stay], moves)
     return moves
 
 
-def _keep_dropped(state: State, good: AppSpec, staying: Sequence[Service], moves: _Moves) -> None:
+def _keep_dropped(state: State, good: Release, staying: Sequence[Service], moves: _Moves) -> None:
     """A service keeps requests that another one gets by another rule, until that has been ready."""
     services, parts = state.services, dict[str, list[Ingress]]()
-    is_due = cache(lambda key: _needs_no_stand_in(state, services[key]))
+    is_due = cache(lambda key: has_taken_over(state, services[key], good.number))
     answers = cache(lambda key, port, heir: _answers(state, key, (port, "tcp"), services[heir]))
-    for owner, rule, heir in dropped_rules(state, good, staying):
+    for owner, rule, heir in dropped_rules(state, good.spec, staying):
         key, port = ServiceKey(*heir.key.owner, owner.name), rule.port or first_port(owner)
         if key != heir.key and not is_due(heir.key) and answers(key, port, heir.key):
-            kept = moves.kept.setdefault(owner.name, Kept(good, owner, {}))
+            kept = moves.kept.setdefault(owner.name, Kept(good.spec, owner, {}))
             kept.entry_points[rule.where] = None
             moves.left.setdefault(heir.key.service, {})[rule.where] = None
             parts.setdefault(owner.name, []).append(rule)
@@ -371,11 +371,6 @@ def _keep_dropped(state: State, good: AppSpec, staying: Sequence[Service], moves
         kept = moves.kept[name]
         rules = {one.where: one for one in (*kept.spec.ingress, *more)}
         moves.kept[name] = kept._replace(spec=replace(kept.spec, ingress=tuple(rules.values())))
-
-
-def _needs_no_stand_in(state: State, heir: Service) -> bool:
-    """Whether it has been ready, or has no replica: then it is turned off, or needs a request."""
-    return not (heir.spec.replicas or heir.spec.is_global) or has_served(state, heir)[0]
 
 
 def _widened(

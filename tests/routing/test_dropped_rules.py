@@ -13,6 +13,7 @@ from orb.spec import Port
 from orb.traffic import TLS_OFF, Ingress
 from orb.work import BoundPort, Report
 from tests.factories import a_service_key, a_service_spec, a_task_spec, an_app_spec
+from tests.reconcilers.settling import failed
 from tests.reconcilers.test_joiners import Real
 
 BOUND = (BoundPort(container=80, host=32_000, address=""),)
@@ -136,3 +137,25 @@ def test_a_rule_that_stays_shows_a_renewed_secret():
     assert site.owner("a.test/api") == "web"
     shown = {rule.certificate for route in site.routes.of.values() for rule in route.rules}
     assert shown == {digest_of(b"new")}
+
+
+def test_a_later_update_of_the_new_service_leaves_it_its_requests():
+    web, new = serving("web", "a.test/shop"), serving("new", "a.test/api")
+    site = Site("a.test/", web, new)
+    site.is_ready = True
+    site.owner("a.test/api")
+    served = {task.id for task in site.toy.state.tasks.values()}
+    site.toy.behaviour = lambda task: None if task.id in served else failed(task)
+    site.toy.apply_app(web, replace(new, task=a_task_spec(image="v2", ports=new.task.ports)))
+    assert site.owner("a.test/api") == "new"
+
+
+@pytest.mark.parametrize(
+    ("before", "new"), [("a.test/", "a.test/api/v2"), ("a.test/api/v2", "a.test/")]
+)
+def test_requests_of_another_app_stay_with_it(before, new):
+    site = Site(before, serving("web"), serving("new", new))
+    blog = an_app_spec(serving("blog", "a.test/api"), name="blog")
+    site.toy.do(ApplyApp(environment="default", spec=blog))
+    site.toy.run(40, 2_000)
+    assert site.owner("a.test/api/v2") == "blog"
