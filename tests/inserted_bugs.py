@@ -408,8 +408,8 @@ BUGS = (
     Bug(
         "renamed-database-loses-room",
         "controlplane/scheduler/renamed_room.py",
-        "if first := [one.needs for one in heirs if one.comes_before(request)]:",
-        "if first := []:",
+        "if any(request.service.service in one.users for one in heirs):",
+        "if True:",
         "tests/reconcilers/test_random_renames.py",
     ),
     Bug(

@@ -42,13 +42,13 @@ class _Lack(NamedTuple):
 class _Heir(NamedTuple):
     """A service that takes over data, and has no node yet."""
 
+    unit: frozenset[str]
+    """The service, and those that must be on its node."""
     users: set[str]
-    """The service, and those without which it cannot start."""
+    """These, and the services without which they cannot start."""
     priority: int
     needs: Resources
-
-    def comes_before(self, request: PlacementRequest) -> bool:
-        return request.service.service not in self.users and request.priority <= self.priority
+    """What the unit needs."""
 
 
 @dataclass(frozen=True)
@@ -87,12 +87,16 @@ class Turnover:
         self, request: PlacementRequest, demands: Demands
     ) -> Iterator[tuple[NodeName, PlacementRequest]]:
         """The room that a user leaves to services which take over data: they have no other node. A
-        higher priority does not, because it would displace them."""
+        higher priority does not, because it would displace them. Nor does another one of them on
+        that node, or what it needs: they would wait for each other."""
         nodes = self._heirs if request.home is None else [request.home]
         for node in nodes if self.is_used_by(request.service) else ():
             heirs = self._heirs.get(node, {}).values()
-            if first := [one.needs for one in heirs if one.comes_before(request)]:
-                yield node, self._request(demands, sum(first, Resources()), request.priority)
+            if any(request.service.service in one.users for one in heirs):
+                continue
+            if first := {one.unit: one.needs for one in heirs if request.priority <= one.priority}:
+                needs = sum(first.values(), Resources())
+                yield node, self._request(demands, needs, request.priority)
 
     def note_placed(self, services: Collection[ServiceKey], nodes: Iterable[NodeName]) -> None:
         """Record that these services have got the nodes in this pass, and lack nothing there."""
@@ -119,7 +123,8 @@ class Turnover:
         specs = (self.services[one].spec.task for one in unit & self.services.keys())
         needs = sum((one.reservations for one in specs), Resources()).at_least(had)
         users = self._with_tied(unit | self._dependencies(unit))
-        return _Heir(users | self._dependencies(users), service.spec.priority, needs)
+        users |= self._dependencies(users)
+        return _Heir(frozenset(unit), users, service.spec.priority, needs)
 
     def _with_tied(self, names: Collection[str]) -> set[str]:
         """The services, and those that must be on their nodes."""

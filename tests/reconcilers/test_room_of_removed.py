@@ -236,3 +236,28 @@ def test_a_global_service_that_has_its_data_keeps_no_further_room():
     toy.apply_app(logs("shipper"), NEVER, service("added", 40))
     toy.run(20)
     assert serving(toy) == ["added", "shipper"]
+
+
+@pytest.mark.parametrize("shape", ["alone", "shared volume", "sidecar"])
+@pytest.mark.parametrize("cpus", [10, 16])
+def test_databases_that_are_renamed_on_one_node_do_not_wait_for_each_other(shape, cpus):
+    def group(name, volume):
+        data = (a_volume(volume),)
+        yield service(name, cpus, mounts=data)
+        if shape == "shared volume":
+            yield service(f"{name}-backup", cpus, mounts=data)
+        if shape == "sidecar":
+            yield joining(f"{name}-side", name, replicas=1, needs=some_resources(cpus=cpus))
+
+    toy = cluster(*group("a", "x"), *group("b", "y"))
+    renamed = (*group("c", "x"), *group("d", "y"))
+    toy.apply_app(*renamed)
+    toy.run(60, 2_000)
+    assert serving(toy) == sorted(one.name for one in renamed)
+
+
+def test_nor_do_the_parts_of_a_database_that_is_split():
+    toy = cluster(service("both", 64, mounts=(a_volume("x"), replace(a_volume("y"), target="/y"))))
+    toy.apply_app(*(service(name, 32, mounts=(a_volume(name),)) for name in "xy"))
+    toy.run(10)
+    assert serving(toy) == ["x", "y"]
