@@ -4,19 +4,21 @@ Nothing is deleted, but the service starts without its data and looks healthy.
 """
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from controlplane.api.nodes import listed
 from controlplane.state.former_folders import contents_of, covered, without_name
 from controlplane.state.tables import Service, State
-from orb.data_folders import database_folders, written_folders
+from orb.data_folders import database_folders, database_mounts, written_folders
 from orb.ids import AppKey, ServiceKey
+from orb.images import repository_of
 from orb.spec import AppSpec, Mount, MountKind, ServiceSpec, TaskSpec
 from orb.volumes import keeps_data
 
 _STAYS: Final = "Orb does not copy it, and it stays where it is"
 _MADE_BY_ORB: Final = re.compile(r"orb-[0-9a-f]{6}-")
+_USUAL_PGDATA: Final = re.compile(r"/var/lib/postgresql/(data|\d+/docker)")
 
 
 def notes_on_replaced_data(state: State, app: AppKey, spec: AppSpec) -> tuple[str, ...]:
@@ -28,14 +30,52 @@ def notes_on_replaced_data(state: State, app: AppKey, spec: AppSpec) -> tuple[st
     for name in sorted(names):
         service = state.services[ServiceKey(*app, name)]
         if name in specs:
-            found += _replaced(state, service, specs[name].task)
+            found += _replaced(state, service, specs[name].task, name)
+            found += _other_subfolder(name, service.spec.task, specs[name].task)
             found += _left_by_mode(state, service, specs[name])
-        elif added and without_name(service):
+            continue
+        found += _of_renamed_database(state, service, [specs[one] for one in added])
+        if added and without_name(service):
             found.append(
                 f"warning: if {name} is renamed, the new service does not get its data in volumes "
                 f"without a name: {listed([*without_name(service)])}. {_STAYS}"
             )
     return tuple(found)
+
+
+def _of_renamed_database(state: State, old: Service, added: Sequence[ServiceSpec]) -> list[str]:
+    """The warnings for the new service that looks like the removed database, if there is one."""
+    task, name = old.spec.task, old.key.service
+    mounts = database_mounts(task)
+    each = [
+        [*_replaced(state, old, new.task, new.name), *_other_subfolder(new.name, task, new.task)]
+        for new in (added if mounts else ())
+        if _is_like(task, mounts, new.task)
+    ]
+    prefix = f"warning: if {name} is renamed, "
+    return [prefix + one.removeprefix("warning: ") for one in min(each, key=len, default=[])]
+
+
+def _is_like(old: TaskSpec, mounts: Sequence[Mount], new: TaskSpec) -> bool:
+    """Whether it has the same image, or a database on the same storage or at the same path."""
+    return repository_of(old.container.image) == repository_of(new.container.image) or any(
+        _is_same_storage(had, has) or had.target == has.target
+        for has in database_mounts(new)
+        for had in mounts
+    )
+
+
+def _other_subfolder(name: str, old: TaskSpec, new: TaskSpec) -> Iterator[str]:
+    """A database that keeps its storage still starts empty if it looks at another part of it."""
+    had = {one.target for one in database_mounts(old)}
+    now = {one.target for one in new.container.mounts}
+    before, after = (one.container.environment.get("PGDATA", "").rstrip("/") for one in (old, new))
+    is_default = not (before and after) and _USUAL_PGDATA.fullmatch(before or after)
+    if had and had <= now and before != after and not is_default:
+        yield (
+            f"warning: {name} gets another PGDATA. If its files are not at "
+            f"{after or 'the default path'}, it starts without its data. {_STAYS}"
+        )
 
 
 def _left_by_mode(state: State, service: Service, new: ServiceSpec) -> Iterator[str]:
@@ -55,15 +95,17 @@ def _left_by_mode(state: State, service: Service, new: ServiceSpec) -> Iterator[
         )
 
 
-def _replaced(state: State, service: Service, task: TaskSpec) -> Iterator[str]:
+def _replaced(state: State, service: Service, task: TaskSpec, name: str) -> Iterator[str]:
+    """The data of the service that *task* lacks; *name* is that of its service."""
     mounts = {one.target: one for one in task.container.mounts}
     others = {path for path, one in mounts.items() if one.kind is not MountKind.ANONYMOUS}
     if contents_of(service.spec.task, state.rules) != contents_of(task, state.rules):
         others |= covered(task, state.rules)  # older rules give up unnamed mounts with the image
     former = {
-        folder: "a volume without a name" for folder in without_name(service) if folder in others
+        folder: "a volume without a name"
+        for folder in without_name(service)
+        if folder in others and name == service.key.service  # a rename has its own warning
     }
-    name = service.key.service
     for old, what in _written(service.spec.task):
         paths = [path for path, one in mounts.items() if _is_same_storage(old, one)]
         is_needed = old.target not in paths and keeps_data(old.target)

@@ -6,11 +6,12 @@ import pytest
 
 from controlplane.api.changes import Changes
 from controlplane.api.look import Filter
+from controlplane.api.misplaced_replicas import warnings_of_labels
 from controlplane.api.status import status
 from controlplane.state.commands import SetLabels
 from orb.clock import SystemClock
 from orb.ids import NodeName
-from orb.spec import Mode, Placement, ServiceSpec, UpdateConfig, UpdateOrder
+from orb.spec import Mode, Mount, MountKind, Placement, ServiceSpec, UpdateConfig, UpdateOrder
 from orb.v1 import control_pb2 as pb
 from tests.api.looks import a_look
 from tests.api.test_majorities import Server
@@ -120,3 +121,15 @@ async def test_a_change_of_labels_names_the_services_that_it_excludes(
     reply = await Changes(server, server, SystemClock()).set_labels(change, "ann")
 
     assert reply == pb.SetLabelsReply(changed=True, warnings=warnings)
+
+
+def test_the_warning_says_that_a_database_leaves_its_bound_folder() -> None:
+    folder = Mount(kind=MountKind.BIND, source="/srv/pg", target="/var/lib/postgresql/data")
+    cluster = on_first_node(a_service_spec("db", replicas=1, mounts=(folder,), placement=ON_SSD))
+    (warning,) = warnings_of_labels(cluster.state, SetLabels(node=NodeName("n1"), remove=("disk",)))
+    assert warning == (
+        "warning: n1 no longer meets the constraints of shop.db: a database with a bound folder "
+        "stops now if another node suits it. Orb does not copy the folder: there it stays down "
+        "without one, and starts empty with an empty one. Restore the label unless that node has "
+        "its files"
+    )

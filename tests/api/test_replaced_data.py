@@ -19,7 +19,7 @@ from orb.wire import to_message
 from orb.work import Report
 from tests.api.test_data_at_zero import db
 from tests.api.test_majorities import Server
-from tests.factories import an_app_spec
+from tests.factories import a_service_spec, an_app_spec
 from tests.reconcilers.test_joiners import Real
 from tests.reconcilers.test_left_folders import on
 
@@ -224,3 +224,51 @@ async def test_a_global_service_that_becomes_replicated_leaves_the_data_of_highe
         toy.run(60, step_ms=2_000)
     lines = await said(server, db(mount, replicas=replicas))
     assert [line for line in lines if "global" in line] == expected
+
+
+PG = "/var/lib/postgresql/data"
+
+
+def postgres(name, mount, image="postgres:17", **environment):
+    spec = a_service_spec(name, replicas=1, image=image, mounts=(mount,))
+    container = replace(spec.task.container, environment=environment)
+    return replace(spec, task=replace(spec.task, container=container))
+
+
+async def warnings_after(before, after):
+    server = Server(toy := Real(nodes=1))
+    await Changes(server, server, SystemClock()).apply(request(before), "ann", "")
+    toy.run(60, step_ms=2_000)
+    return [line for line in await said(server, after) if line.startswith("warning")]
+
+
+LEFT = f"warning: if db is renamed, pg no longer gets its data at {PG} from the volume d. {STAYS}"
+MOVED = (
+    f"warning: if db is renamed, pg gets the volume d at /var/lib/postgresql, no longer at {PG}. "
+    "If it still uses that path, it starts without its data, and what it writes can be lost"
+)
+
+
+@pytest.mark.parametrize(
+    ("new", "warnings"),
+    [
+        (postgres("pg", volume("d", target=PG)), []),
+        (postgres("pg", volume("e", target=PG)), [LEFT]),
+        (postgres("pg", bind("/srv/pg", PG), image="shop-pg"), [LEFT]),
+        (postgres("pg", volume("d", target="/var/lib/postgresql")), [MOVED]),
+        (postgres("files", volume("e"), image="minio"), []),
+    ],
+)
+async def test_a_renamed_database_gets_the_same_warnings(new, warnings):
+    assert await warnings_after(postgres("db", volume("d", target=PG)), new) == warnings
+
+
+@pytest.mark.parametrize(("pgdata", "warns"), [(f"{PG}/pgdata", True), (f"{PG}/", False)])
+async def test_another_folder_in_the_same_volume_gets_a_warning(pgdata, warns):
+    data = volume("d", target=PG)
+    warning = (
+        f"warning: db gets another PGDATA. If its files are not at {pgdata}, it starts without its "
+        f"data. {STAYS}"
+    )
+    found = await warnings_after(postgres("db", data), postgres("db", data, PGDATA=pgdata))
+    assert found == [warning] * warns
