@@ -197,6 +197,11 @@ class Turnover:
         """Whether the tasks of a service may use all of the room."""
         return service.owner == self.app.key and service.service in self.users
 
+    def is_given_up(self, service: ServiceKey) -> bool:
+        """Whether a release has added the service, and a later one removes it again."""
+        was_good = any(one.name == service.service for one in self.good.spec.services)
+        return service.service in self.app.outgoing and not was_good
+
     def keeps_out(self, task: Task) -> bool:
         """Whether the task has waited since before the release, and that does not need it. If the
         release adds no service, it renames none."""

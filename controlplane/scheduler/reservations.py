@@ -90,6 +90,8 @@ class Reservations:
         turnover = self.turnovers.get(request.service.owner)
         if turnover is None or not turnover.is_used_by(request.service):
             return []
+        if request.was_preempted and turnover.is_given_up(request.service):
+            return []  # it would be displaced again at once
         return self._in_reach(self._kept.get(ReplicaKey(*turnover.app.key, "", 0), {}), request)
 
     def of_heirs(self, request: PlacementRequest) -> list[Reservation]:

@@ -261,3 +261,14 @@ def test_nor_do_the_parts_of_a_database_that_is_split():
     toy.apply_app(*(service(name, 32, mounts=(a_volume(name),)) for name in "xy"))
     toy.run(10)
     assert serving(toy) == ["x", "y"]
+
+
+def test_a_displaced_service_that_was_never_good_does_not_return_to_kept_room():
+    """Its replicas would take that room in turn, and be displaced for the same task again."""
+    pg = service("pg", 2, mounts=(a_volume(),))
+    toy = cluster(service("db", 20, mounts=(a_volume(),)))
+    toy.apply_app(pg, replace(service("new", 20), replicas=3), NEVER)
+    toy.run(10)
+    toy.apply_app(pg, NEVER)
+    blog(toy, service("api", 20))
+    assert serving(toy) == ["api", "new", "pg"]
