@@ -37,6 +37,7 @@ SERVICES_SHOWN_MAX: Final = 50
 def status(scope: Scope, *, output: str, watch: bool, stale: bool) -> None:
     """Show the leader, servers, nodes, services and problems.
 
+    It covers all environments.
     `wide` shows more of each service and all nodes; `name` only the names of the services.
     """
     suggest_environment(None)
