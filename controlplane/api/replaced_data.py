@@ -17,8 +17,10 @@ from orb.spec import AppSpec, Mount, MountKind, ServiceSpec, TaskSpec
 from orb.volumes import keeps_data
 
 _STAYS: Final = "Orb does not copy it, and it stays where it is"
+_DATA_STAYS: Final = "Its data stays in the former one"
 _MADE_BY_ORB: Final = re.compile(r"orb-[0-9a-f]{6}-")
-_USUAL_PGDATA: Final = re.compile(r"/var/lib/postgresql/(data|\d+/docker)")
+_POSTGRES: Final = re.compile(r"(?:^|/)(?:postgres|postgis):(\d{1,3})")
+_OWN_FOLDER_SINCE: Final = 18
 
 
 def notes_on_replaced_data(state: State, app: AppKey, spec: AppSpec) -> tuple[str, ...]:
@@ -27,55 +29,91 @@ def notes_on_replaced_data(state: State, app: AppKey, spec: AppSpec) -> tuple[st
     names = state.services_of_app.get(app, ())
     added = [name for name in specs if name not in names]
     found: list[str] = []
+    removed: list[Service] = []
     for name in sorted(names):
         service = state.services[ServiceKey(*app, name)]
         if name in specs:
             found += _replaced(state, service, specs[name].task, name)
-            found += _other_subfolder(name, service.spec.task, specs[name].task)
             found += _left_by_mode(state, service, specs[name])
             continue
-        found += _of_renamed_database(state, service, [specs[one] for one in added])
+        removed.append(service)
         if added and without_name(service):
             found.append(
                 f"warning: if {name} is renamed, the new service does not get its data in volumes "
                 f"without a name: {listed([*without_name(service)])}. {_STAYS}"
             )
+    for old, new in _renamed_databases(removed, [specs[name] for name in added]):
+        prefix = f"warning: if {old.key.service} is renamed, "
+        lines = _replaced(state, old, new.task, new.name)
+        found += (prefix + one.removeprefix("warning: ") for one in lines)
     return tuple(found)
 
 
-def _of_renamed_database(state: State, old: Service, added: Sequence[ServiceSpec]) -> list[str]:
-    """The warnings for the new service that looks like the removed database, if there is one."""
-    task, name = old.spec.task, old.key.service
-    mounts = database_mounts(task)
-    each = [
-        [*_replaced(state, old, new.task, new.name), *_other_subfolder(new.name, task, new.task)]
-        for new in (added if mounts else ())
-        if _is_like(task, mounts, new.task)
-    ]
-    prefix = f"warning: if {name} is renamed, "
-    return [prefix + one.removeprefix("warning: ") for one in min(each, key=len, default=[])]
+def _renamed_databases(
+    removed: Sequence[Service], added: Sequence[ServiceSpec]
+) -> Iterator[tuple[Service, ServiceSpec]]:
+    """Each removed database with the new service that is most like it: one with a database on the
+    same storage, or at the same path, or else with the same image. Each is taken only once."""
+    left = [one for one in removed if database_mounts(one.spec.task)]
+    taken: set[str] = set()
+    for likeness in _LIKENESSES if left else ():
+        new: dict[str, list[ServiceSpec]] = {}
+        for spec in added:
+            for mark in likeness(spec.task):
+                new.setdefault(mark, []).append(spec)
+        for old in [*left]:
+            like = (one for mark in likeness(old.spec.task) for one in new.get(mark, ()))
+            if heir := next((one for one in like if one.name not in taken), None):
+                taken.add(heir.name)
+                left.remove(old)
+                yield old, heir
 
 
-def _is_like(old: TaskSpec, mounts: Sequence[Mount], new: TaskSpec) -> bool:
-    """Whether it has the same image, or a database on the same storage or at the same path."""
-    return repository_of(old.container.image) == repository_of(new.container.image) or any(
-        _is_same_storage(had, has) or had.target == has.target
-        for has in database_mounts(new)
-        for had in mounts
-    )
+def _storage_and_paths(task: TaskSpec) -> list[str]:
+    return [f"{one.own_name or one.source}:{one.target}" for one in database_mounts(task)]
 
 
-def _other_subfolder(name: str, old: TaskSpec, new: TaskSpec) -> Iterator[str]:
-    """A database that keeps its storage still starts empty if it looks at another part of it."""
-    had = {one.target for one in database_mounts(old)}
-    now = {one.target for one in new.container.mounts}
-    before, after = (one.container.environment.get("PGDATA", "").rstrip("/") for one in (old, new))
-    is_default = not (before and after) and _USUAL_PGDATA.fullmatch(before or after)
-    if had and had <= now and before != after and not is_default:
+def _storage(task: TaskSpec) -> list[str]:
+    return [one.own_name or one.source for one in database_mounts(task)]
+
+
+def _paths(task: TaskSpec) -> list[str]:
+    return [one.target for one in database_mounts(task)]
+
+
+def _image(task: TaskSpec) -> list[str]:
+    """None for a client of the database: it mounts nothing, or only reads."""
+    writes = any(not one.read_only for one in task.container.mounts)
+    return [repository_of(task.container.image)] if writes else []
+
+
+_LIKENESSES: Final = (_storage_and_paths, _storage, _paths, _image)
+
+
+def _other_pgdata(service: Service, task: TaskSpec, name: str) -> Iterator[str]:
+    """PostgreSQL keeps its storage, but starts empty if it looks at another folder."""
+    old = service.spec.task
+    if old.container.environment.get("PGDATA") == task.container.environment.get("PGDATA"):
+        return
+    before, after = _pgdata(old), _pgdata(task)
+    unnamed = (one.target for one in old.container.mounts if one.kind is MountKind.ANONYMOUS)
+    folders = (*_paths(old), *unnamed, *without_name(service))
+    has_files = any(f"{one}/".startswith(f"{top}/") for one in (before, after) for top in folders)
+    if has_files and before != after:
         yield (
-            f"warning: {name} gets another PGDATA. If its files are not at "
-            f"{after or 'the default path'}, it starts without its data. {_STAYS}"
+            f"warning: {name} gets another PGDATA. If its files are not at {after}, it starts "
+            f"without its data. {_STAYS}"
         )
+
+
+def _pgdata(task: TaskSpec) -> str:
+    """The folder of PostgreSQL. Its official image has another default since version 18."""
+    if own := task.container.environment.get("PGDATA"):
+        return own.rstrip("/")
+    found = _POSTGRES.search(task.container.image)
+    if found and int(found[1]) >= _OWN_FOLDER_SINCE:
+        return f"/var/lib/postgresql/{found[1]}/docker"
+    return "/var/lib/postgresql/data"
 
 
 def _left_by_mode(state: State, service: Service, new: ServiceSpec) -> Iterator[str]:
@@ -122,6 +160,17 @@ def _replaced(state: State, service: Service, task: TaskSpec, name: str) -> Iter
         # The engine's name of a volume that Orb has made leads to the same data.
         if not (folder in mounts and _MADE_BY_ORB.match(mounts[folder].own_name)):
             yield f"warning: {name} no longer gets its data at {folder} from {what}. {_STAYS}"
+    yield from _other_parts(service.spec.task, mounts, name)
+    yield from _other_pgdata(service, task, name)
+
+
+def _other_parts(old: TaskSpec, mounts: Mapping[str, Mount], name: str) -> Iterator[str]:
+    """The volumes with data of which it gets another part at the same path."""
+    for had, what in _written(old):
+        has = mounts.get(had.target)
+        is_other = has and _is_same_storage(had, has) and has.subpath != had.subpath
+        if is_other and keeps_data(had.target):
+            yield f"warning: {name} gets another `subpath` of {what} at {had.target}. {_DATA_STAYS}"
 
 
 def _written(task: TaskSpec) -> Iterator[tuple[Mount, str]]:

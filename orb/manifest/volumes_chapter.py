@@ -104,7 +104,7 @@ VOLUMES: Final = (
     "at the same path replaces an anonymous volume. The data belongs to the name of the service: a",
     "renamed service starts with empty volumes. `plan` and `apply` warn of both. They also warn if",
     "a service loses a named volume or bound folder with data, or gets it at another path, and if",
-    "a database gets another `PGDATA`. For a known database, they do so also in a rename.",
+    "it gets another `subpath` or `PGDATA`. For a known database, they do so also in a rename.",
     "After `down`, they do not compare with the former mounts.",
     "",
     "A migration with the image of a database has its `VOLUME` too, and so waits for its node.",

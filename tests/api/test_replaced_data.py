@@ -7,10 +7,11 @@ import pytest
 from controlplane.api.changes import Changes
 from controlplane.api.look import Filter
 from controlplane.api.plan import Plans
+from controlplane.api.replaced_data import notes_on_replaced_data
 from controlplane.api.services import services
 from controlplane.state.commands import RegisterNode
 from orb.clock import SystemClock
-from orb.ids import NodeName, TaskId
+from orb.ids import AppKey, NodeName, TaskId
 from orb.lifecycle import TaskState
 from orb.spec import Mode, Mount, MountKind, ServiceSpec, VolumeSpec
 from orb.v1 import control_pb2 as pb
@@ -263,12 +264,48 @@ async def test_a_renamed_database_gets_the_same_warnings(new, warnings):
     assert await warnings_after(postgres("db", volume("d", target=PG)), new) == warnings
 
 
-@pytest.mark.parametrize(("pgdata", "warns"), [(f"{PG}/pgdata", True), (f"{PG}/", False)])
-async def test_another_folder_in_the_same_volume_gets_a_warning(pgdata, warns):
+def notes(before, after):
+    toy = Real(nodes=1)
+    toy.apply_app(*before)
+    toy.run(8, 4_000)
+    return list(notes_on_replaced_data(toy.state, AppKey("default", "shop"), an_app_spec(*after)))
+
+
+def test_a_client_with_the_image_of_the_database_is_not_taken_for_it():
     data = volume("d", target=PG)
+    backup = postgres("backup", replace(data, read_only=True))
+    migrate, new = a_service_spec("migrate", image="postgres:17"), volume("e", target=PG)
+    assert notes([postgres("db", data)], [backup, migrate, postgres("pg", new)]) == [LEFT]
+
+
+def test_a_removed_database_is_not_taken_for_one_that_is_renamed():
+    first, second = (volume(key, target=PG) for key in "de")
+    assert notes([postgres("a", first), postgres("b", second)], [postgres("c", second)]) == []
+
+
+@pytest.mark.parametrize(
+    ("image", "mount", "pgdata", "warns"),
+    [
+        ("postgres:17", volume("d", target=PG), f"{PG}/pgdata", True),
+        ("postgres:17", volume("d", target=PG), PG, False),
+        ("postgres:17", volume("d", target=PG), "/var/lib/postgresql/17/docker", True),
+        ("postgres:18", volume("d", target="/var/lib/postgresql"), PG, True),
+        ("postgres:18", volume("d", target="/var/lib"), "/var/lib/postgresql/18/docker", False),
+        ("postgres:17", Mount(kind=MountKind.ANONYMOUS, target=PG), f"{PG}/pgdata", True),
+        ("redis", volume("d"), f"{PG}/pgdata", False),
+    ],
+)
+def test_another_folder_for_postgres_gets_a_warning(image, mount, pgdata, warns):
     warning = (
         f"warning: db gets another PGDATA. If its files are not at {pgdata}, it starts without its "
         f"data. {STAYS}"
     )
-    found = await warnings_after(postgres("db", data), postgres("db", data, PGDATA=pgdata))
+    found = notes([postgres("db", mount, image)], [postgres("db", mount, image, PGDATA=pgdata)])
     assert found == [warning] * warns
+
+
+def test_so_does_another_part_of_a_volume():
+    data = volume("d", target=PG)
+    found = notes([postgres("db", data)], [postgres("db", replace(data, subpath="pg"))])
+    what = f"another `subpath` of the volume d at {PG}"
+    assert found == [f"warning: db gets {what}. Its data stays in the former one"]
