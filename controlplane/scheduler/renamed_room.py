@@ -198,9 +198,12 @@ class Turnover:
         return service.owner == self.app.key and service.service in self.users
 
     def is_given_up(self, service: ServiceKey) -> bool:
-        """Whether a release has added the service, and a later one removes it again."""
+        """Whether a release has added the service, a later one removes it again, and one of its
+        replicas still has a node."""
+        tasks = (t for one in self.state.replicas_in(service) for t in self.state.tasks_in(one.key))
         was_good = any(one.name == service.service for one in self.good.spec.services)
-        return service.service in self.app.outgoing and not was_good
+        is_removed = service.service in self.app.outgoing and not was_good
+        return is_removed and any(task.wanted and task.node for task in tasks)
 
     def keeps_out(self, task: Task) -> bool:
         """Whether the task has waited since before the release, and that does not need it. If the

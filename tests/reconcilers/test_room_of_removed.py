@@ -272,3 +272,14 @@ def test_a_displaced_service_that_was_never_good_does_not_return_to_kept_room():
     toy.apply_app(pg, NEVER)
     blog(toy, service("api", 20))
     assert serving(toy) == ["api", "new", "pg"]
+
+
+def test_its_only_replica_does_return():
+    pg = service("pg", 2, mounts=(a_volume(),))
+    toy = cluster(service("db", 30, mounts=(a_volume(),)))
+    toy.apply_app(pg, service("site", 10), NEVER)
+    toy.run(10)
+    toy.apply_app(pg, NEVER)
+    blog(toy, service("api", 30))
+    toy.run(20)
+    assert serving(toy) == ["api", "pg", "site"]
