@@ -4,7 +4,8 @@ Nothing is deleted, but the service starts without its data and looks healthy.
 """
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from posixpath import normpath
 from typing import Final
 
 from controlplane.api.nodes import listed
@@ -19,8 +20,9 @@ from orb.volumes import keeps_data
 _STAYS: Final = "Orb does not copy it, and it stays where it is"
 _DATA_STAYS: Final = "Its data stays in the former one"
 _MADE_BY_ORB: Final = re.compile(r"orb-[0-9a-f]{6}-")
-_POSTGRES: Final = re.compile(r"(?:^|/)(?:postgres|postgis):(\d{1,3})")
+_POSTGRES: Final = re.compile(r"(?:(?:^|/)(?:postgres|postgis):|[-:]pg)(\d{1,3})")
 _OWN_FOLDER_SINCE: Final = 18
+_OLDER_PGDATA: Final = "/var/lib/postgresql/data"
 
 
 def notes_on_replaced_data(state: State, app: AppKey, spec: AppSpec) -> tuple[str, ...]:
@@ -53,7 +55,8 @@ def _renamed_databases(
     removed: Sequence[Service], added: Sequence[ServiceSpec]
 ) -> Iterator[tuple[Service, ServiceSpec]]:
     """Each removed database with the new service that is most like it: one with a database on the
-    same storage, or at the same path, or else with the same image. Each is taken only once."""
+    same storage, or at the same path, or else with the same image. One with the same command
+    comes first: a backup may have both too. Each is taken only once."""
     left = [one for one in removed if database_mounts(one.spec.task)]
     taken: set[str] = set()
     for likeness in _LIKENESSES if left else ():
@@ -87,7 +90,18 @@ def _image(task: TaskSpec) -> list[str]:
     return [repository_of(task.container.image)] if writes else []
 
 
-_LIKENESSES: Final = (_storage_and_paths, _storage, _paths, _image)
+def _with_command(marks: Callable[[TaskSpec], list[str]]) -> Callable[[TaskSpec], list[str]]:
+    return lambda task: [
+        repr((one, task.container.entrypoint, task.container.command)) for one in marks(task)
+    ]
+
+
+_LIKENESSES: Final = (
+    _with_command(lambda task: [f"{one} {_pgdata(task)}" for one in _storage_and_paths(task)]),
+    *map(_with_command, (_storage_and_paths, _storage, _paths)),
+    *(_storage_and_paths, _storage, _paths, _image),
+    _with_command(lambda task: [repository_of(task.container.image)]),
+)
 
 
 def _other_pgdata(service: Service, task: TaskSpec, name: str) -> Iterator[str]:
@@ -109,11 +123,12 @@ def _other_pgdata(service: Service, task: TaskSpec, name: str) -> Iterator[str]:
 def _pgdata(task: TaskSpec) -> str:
     """The folder of PostgreSQL. Its official image has another default since version 18."""
     if own := task.container.environment.get("PGDATA"):
-        return own.rstrip("/")
+        return normpath(own)
     found = _POSTGRES.search(task.container.image)
     if found and int(found[1]) >= _OWN_FOLDER_SINCE:
         return f"/var/lib/postgresql/{found[1]}/docker"
-    return "/var/lib/postgresql/data"
+    is_older = found or any(one.target == _OLDER_PGDATA for one in task.container.mounts)
+    return _OLDER_PGDATA if is_older or not database_mounts(task) else "the default path"
 
 
 def _left_by_mode(state: State, service: Service, new: ServiceSpec) -> Iterator[str]:
@@ -168,8 +183,8 @@ def _other_parts(old: TaskSpec, mounts: Mapping[str, Mount], name: str) -> Itera
     """The volumes with data of which it gets another part at the same path."""
     for had, what in _written(old):
         has = mounts.get(had.target)
-        is_other = has and _is_same_storage(had, has) and has.subpath != had.subpath
-        if is_other and keeps_data(had.target):
+        is_other = has is not None and normpath(has.subpath) != normpath(had.subpath)
+        if has and is_other and _is_same_storage(had, has) and keeps_data(had.target):
             yield f"warning: {name} gets another `subpath` of {what} at {had.target}. {_DATA_STAYS}"
 
 

@@ -292,6 +292,9 @@ def test_a_removed_database_is_not_taken_for_one_that_is_renamed():
         ("postgres:18", volume("d", target="/var/lib/postgresql"), PG, True),
         ("postgres:18", volume("d", target="/var/lib"), "/var/lib/postgresql/18/docker", False),
         ("postgres:17", Mount(kind=MountKind.ANONYMOUS, target=PG), f"{PG}/pgdata", True),
+        ("pgvector:pg18", volume("d", target="/var/lib/postgresql"), PG, True),
+        ("postgres", volume("d", target="/var/lib/postgresql"), PG, True),
+        ("postgres", volume("d", target=PG), f"{PG}/.", False),
         ("redis", volume("d"), f"{PG}/pgdata", False),
     ],
 )
@@ -309,3 +312,16 @@ def test_so_does_another_part_of_a_volume():
     found = notes([postgres("db", data)], [postgres("db", replace(data, subpath="pg"))])
     what = f"another `subpath` of the volume d at {PG}"
     assert found == [f"warning: db gets {what}. Its data stays in the former one"]
+
+
+def test_a_renamed_database_without_any_mount_gets_a_warning():
+    new = a_service_spec("pg", image="postgres:17")
+    assert notes([postgres("db", volume("d", target=PG))], [new]) == [LEFT]
+
+
+def test_a_backup_that_may_write_to_the_old_volume_does_not_hide_it():
+    data = volume("d", target=PG)
+    backup = postgres("backup", data)
+    container = replace(backup.task.container, command=("backup",))
+    backup = replace(backup, task=replace(backup.task, container=container))
+    assert notes([postgres("db", data)], [backup, postgres("pg", volume("e", target=PG))]) == [LEFT]
