@@ -191,8 +191,8 @@ def _down(course: Course) -> Iterator[str]:
             heirs = _successors(course, ServiceKey(*course.app, name))
             if not heirs:
                 yield f"{name}: the service is removed"
-            elif name not in course.outgoing:
-                then = f"{heirs} replaces it when ready"
+            elif _stops_before(course, name, heirs):
+                then = f"{', '.join(heirs)} replaces it when ready"
                 yield f"{name}: the service is removed first; {then}"
 
 
@@ -244,14 +244,20 @@ def _fails(course: Course, key: ReplicaKey) -> bool:
     return any(task is not None and task.fails_as and task.abandoned for task in now)
 
 
-def _successors(course: Course, gone: ServiceKey) -> str:
+def _successors(course: Course, gone: ServiceKey) -> list[str]:
     """New services with a port or host name of a removed one, which may have been renamed."""
     before, after = course.before, course.after
     had = before.services[gone]
     places, hosts = claims.ports_of(had), claims.hosts_of(had.spec)
     now = [key for place in places for key in after.published.get(place, ())]
     now += [key for host in hosts for key in after.hosted.get(host, ())]
-    return ", ".join(key.service for key in dict.fromkeys(now) if key not in before.services)
+    return [key.service for key in dict.fromkeys(now) if key not in before.services]
+
+
+def _stops_before(course: Course, name: str, heirs: list[str]) -> bool:
+    """Whether a removed service stops serving before each of its heirs has a ready replica."""
+    ready = course.stopped_early.get(name)
+    return name not in course.outgoing or (ready is not None and not ready.issuperset(heirs))
 
 
 def _pace(count: int, at_once: int) -> str:

@@ -73,7 +73,9 @@ class Course:
     awaited_engines: dict[ReplicaKey, str] = field(default_factory=dict)
     """The same for those that stay until an engine answers."""
     outgoing: tuple[str, ...] = ()
-    """Services that the change removes, and that serve until it is done."""
+    """Services that the change removes, and that are to serve until it is done."""
+    stopped_early: dict[str, set[str]] = field(default_factory=dict)
+    """Those of them that lose their last ready replica before, with the services ready then."""
     tasks_max: int = 0
     """The largest number of tasks of the app at one time; *held_max* has their reservations."""
     held_max: Resources = field(default_factory=Resources)
@@ -251,6 +253,7 @@ def _watch(course: Course, served: Sequence[ReplicaKey]) -> None:
     state = course.after
     down = [key for key in served if key in state.replicas and not _is_served(state, key)]
     course.unserved |= dict.fromkeys(down)
+    _note_early_stops(course, {key.service for key in down})
     for service, count in Counter(key.owner for key in down if _is_wanted(state, key)).items():
         course.down_at_once[service] = max(count, course.down_at_once.get(service, 0))
     tasks, held = 0, Resources()
@@ -263,10 +266,16 @@ def _watch(course: Course, served: Sequence[ReplicaKey]) -> None:
         course.tasks_max, course.held_max = tasks, held
 
 
+def _note_early_stops(course: Course, reduced: set[str]) -> None:
+    """Record which of the outgoing services that have lost ready replicas have none left."""
+    state = course.after
+    if names := reduced.intersection(course.outgoing).difference(course.stopped_early):
+        ready = {key.service for key in _replicas(state, course.app) if _is_served(state, key)}
+        course.stopped_early |= dict.fromkeys(names - ready, ready)
+
+
 def _clean(course: Course) -> None:
-    """Ignore unwanted replicas, and outgoing services that had to stop early."""
-    gone = {key.service for key in course.unserved}
-    course.outgoing = tuple(name for name in course.outgoing if name not in gone)
+    """Ignore unwanted replicas."""
     wanted = {key: None for key in course.unserved if _is_wanted(course.after, key)}
     course.unserved = wanted
 

@@ -44,6 +44,7 @@ from tests.factories import (
     some_resources,
 )
 from tests.reconcilers.settling import Toy, failed, runs_well
+from tests.reconcilers.test_joiners import Real
 from tests.reconcilers.test_stopped_engine import STOP_FIRST, stop_engine
 from tests.reconcilers.test_taken_room import running, sized
 
@@ -384,3 +385,14 @@ def test_a_replica_that_waits_for_its_engine_is_not_said_to_lack_a_node() -> Non
             "the release would not finish in the present state",
         ),
     )
+
+
+@pytest.mark.parametrize(("replicas", "is_down"), [(1, True), (2, False)])
+def test_a_rename_on_full_nodes_is_down_only_with_a_single_replica(replicas, is_down) -> None:
+    task = a_task_spec(ports=(Port(target=80, published=8080),), needs=some_resources(cpus=60))
+    toy = Real(nodes=replicas)
+    toy.apply_app(a_service_spec("web", replicas=replicas, task=task))
+    toy.run(60, 4_000)
+    plan = planned(toy, applied(a_service_spec("front", replicas=replicas, task=task)))
+    down = "web: the service is removed first; front replaces it when ready"
+    assert plan.down == (down,) * is_down
