@@ -241,6 +241,7 @@ def test_a_second_start_keeps_the_environment_of_the_context(home: Path) -> None
 def test_a_port_that_another_program_has_is_named(tmp_path: Path) -> None:
     plan = a_plan(tmp_path)
     with socket.socket() as other:
+        other.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # as the search for ports does
         other.bind(("127.0.0.1", plan.servers[1].peer_port))
         other.listen()
         with pytest.raises(Conflict, match=f"port {plan.servers[1].peer_port}"):
