@@ -91,9 +91,15 @@ def _image(task: TaskSpec) -> list[str]:
 
 
 def _with_command(marks: Callable[[TaskSpec], list[str]]) -> Callable[[TaskSpec], list[str]]:
-    return lambda task: [
-        repr((one, task.container.entrypoint, task.container.command)) for one in marks(task)
-    ]
+    return lambda task: [repr((one, _program(task))) for one in marks(task)]
+
+
+def _program(task: TaskSpec) -> tuple[object, ...]:
+    """Its image and what it runs. Options such as `postgres -c fsync=on` do not count."""
+    container, image = task.container, repository_of(task.container.image)
+    words = container.command or ()
+    is_server = not words or words[0].startswith(("-", image.rpartition("/")[2]))
+    return image, container.entrypoint, () if is_server else words
 
 
 _LIKENESSES: Final = (
@@ -107,7 +113,8 @@ _LIKENESSES: Final = (
 def _other_pgdata(service: Service, task: TaskSpec, name: str) -> Iterator[str]:
     """PostgreSQL keeps its storage, but starts empty if it looks at another folder."""
     old = service.spec.task
-    if old.container.environment.get("PGDATA") == task.container.environment.get("PGDATA"):
+    are_known = all(_POSTGRES.search(one.container.image) for one in (old, task))
+    if not are_known and len({one.container.environment.get("PGDATA") for one in (old, task)}) == 1:
         return
     before, after = _pgdata(old), _pgdata(task)
     unnamed = (one.target for one in old.container.mounts if one.kind is MountKind.ANONYMOUS)

@@ -325,3 +325,25 @@ def test_a_backup_that_may_write_to_the_old_volume_does_not_hide_it():
     container = replace(backup.task.container, command=("backup",))
     backup = replace(backup, task=replace(backup.task, container=container))
     assert notes([postgres("db", data)], [backup, postgres("pg", volume("e", target=PG))]) == [LEFT]
+
+
+def with_options(spec):
+    container = replace(spec.task.container, command=("postgres", "-c", "fsync=on"))
+    return replace(spec, task=replace(spec.task, container=container))
+
+
+def test_a_renamed_database_with_new_options_is_not_confused_with_others():
+    old, new = volume("d", target=PG), volume("e", target=PG)
+    before, backup = [postgres("db", old)], postgres("backup", old, "postgres-backup-local")
+    assert notes(before, [postgres("more", new), with_options(postgres("pg", old))]) == []
+    assert notes(before, [backup, with_options(postgres("pg", new))]) == [LEFT]
+
+
+@pytest.mark.parametrize(("image", "warns"), [("postgres:18", True), ("postgres:17.2", False)])
+def test_a_version_with_another_default_folder_gets_a_warning(image, warns):
+    data = volume("d", target="/var/lib/postgresql")
+    warning = (
+        "warning: db gets another PGDATA. If its files are not at /var/lib/postgresql/18/docker, "
+        f"it starts without its data. {STAYS}"
+    )
+    assert notes([postgres("db", data)], [postgres("db", data, image)]) == [warning] * warns
