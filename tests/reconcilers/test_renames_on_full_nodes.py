@@ -6,6 +6,7 @@ from itertools import product
 import pytest
 
 from controlplane.scheduler import schedule
+from controlplane.scheduler.one_pass import OTHERS_FIRST
 from orb.lifecycle import ReleaseStatus, TaskState
 from orb.spec import Mode, Port, Priority, UpdateConfig, UpdateOrder
 from orb.traffic import Ingress, RolloutSpec
@@ -146,22 +147,39 @@ def test_a_replica_of_another_service_waits_if_the_successor_has_taken_its_room(
     assert toy.release()[:2] == (2, ReleaseStatus.DONE)
 
 
-def test_a_new_service_of_a_low_priority_is_not_started_and_displaced_in_turn():
-    toy = Full(nodes=3).start(server("old", 2), server("gone", 1, entry=None, image="gone"))
-    low = replace(server("low", 1, entry=None, image="low"), priority=Priority.LOW)
-    toy.apply_app(server("new", 2), server("more", 2, entry=None, image="more"), low)
-    toy.run(20)
-    assert [task for task in toy.started if task not in toy.state.tasks] == []
+class Listening(Full):
+    """Records why the tasks of `new` have waited."""
+
+    reasons = frozenset()
+
+    def _place(self):
+        decision = schedule(self.state, self.now)
+        pending = ((self.state.tasks[one], why) for one, why in decision.pending.items())
+        self.reasons |= {why for task, why in pending if task.replica.service == "new"}
+        return list(decision.commands)
+
+
+@pytest.mark.parametrize(("priority", "waits"), [(Priority.NORMAL, True), (Priority.LOW, False)])
+def test_half_of_it_waits_for_another_new_service_unless_that_has_a_lower_priority(priority, waits):
+    toy = Listening(nodes=2).start(server("old", 2, cpus=2))
+    other = replace(server("other", 1, cpus=2, entry=None, image="other"), priority=priority)
+    toy.apply_app(server("new", 2, cpus=2), other)
+    toy.run(1)
+    assert toy.reasons == ({OTHERS_FIRST} if waits else set())
+
+
+def test_a_task_for_which_room_is_made_does_not_wait_for_other_new_services():
+    toy = Listening(nodes=2, stops_slowly=True).start(server("old", 2))
+    toy.apply_app(server("new", 1), server("other", 1, cpus=70, entry=None, image="other"))
+    toy.run(2)
+    assert toy.reasons == {"waits for room on n1, where a task is stopping"}
 
 
 def test_a_global_successor_that_waits_keeps_its_nodes():
-    def small(name, replicas, image):
-        return server(name, replicas, cpus=30, entry=None, image=image)
-
-    toy = Full(nodes=4).start(server("old", 0))
-    toy.apply_app(server("new", 0, cpus=30), small("more", 4, "more"))
-    assert toy.fewest(["old", "new"]) >= [1]
-    assert toy.release()[:2] == (2, ReleaseStatus.DONE)
+    toy = Full(nodes=4).start(server("old", 0, cpus=2))
+    toy.apply_app(server("new", 0, cpus=40), server("more", 2, cpus=30, entry=None, image="more"))
+    toy.run(20)
+    assert len(toy.ready("new")) == 4
 
 
 def test_failures_of_a_former_version_hold_nobody_back():

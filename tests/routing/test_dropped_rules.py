@@ -34,14 +34,14 @@ class Site:
 
     def __init__(self, before, *services, others=()):
         self.toy, self.is_ready = Real(nodes=1), False
-        self.toy.behaviour = self._behave
+        self.toy.behaviour = self.behave
         self.routes = Routes(self.toy.state)
         self.toy.apply_app(serving("web", *before.split()), *others)
         self.toy.run(40, 2_000)
         self.routes.catch_up()
         self.toy.apply_app(*services)
 
-    def _behave(self, task):
+    def behave(self, task):
         is_ready = self.is_ready or task.replica.service != "new"
         return Report(task=task.id, state=TaskState.RUNNING, ready=is_ready, ports=BOUND)
 
@@ -159,3 +159,23 @@ def test_requests_of_another_app_stay_with_it(before, new):
     site.toy.do(ApplyApp(environment="default", spec=blog))
     site.toy.run(40, 2_000)
     assert site.owner("a.test/api/v2") == "blog"
+
+
+def test_no_part_of_a_rule_with_strip_stays():
+    """A longer rule would strip more of the path than the service expects."""
+    web = serving("web", "a.test/app")
+    site = Site("a.test/app", replace(web, ingress=(replace(*web.ingress, strip=True),)))
+    site.toy.run(40, 2_000)
+    site.toy.apply_app(serving("web"), serving("new", "a.test/app/api"))
+    assert site.owner("a.test/app/api") == "new"
+
+
+def test_rules_that_wait_for_another_service_do_not_count_for_the_limit():
+    first, second = ([f"{name}{n}.test/" for n in range(RULES_PER_SERVICE_MAX)] for name in "ab")
+    others = [serving("other", *second)]
+    site = Site(" ".join(first), serving("web", *first), *others, others=others)
+    site.toy.behaviour = lambda task: failed(task) if task.revision > 1 else site.behave(task)
+    task = a_task_spec(image="v2", ports=others[0].task.ports)
+    swapped = serving("web", *second), serving("other", *first)
+    site.toy.apply_app(*(replace(one, task=task) for one in swapped))
+    assert site.owner(first[-1]) == "web"
