@@ -348,6 +348,7 @@ class Client:
     async def change_labels(self, node: str, change: LabelChange) -> tuple[bool, tuple[str, ...]]:
         """Like `set_labels`; also returns warnings about the services on the node."""
         request = pb.SetLabelsRequest(node=node, labels=change.labels, remove=change.remove)
+        request.keep_databases = change.keep_databases
         reply = await self._change("SetLabels", request, pb.SetLabelsReply)
         return reply.changed, tuple(reply.warnings)
 

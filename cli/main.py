@@ -25,9 +25,10 @@ from cli.formatting import system_error
 from cli.get import events, get
 from cli.graph import graph
 from cli.init import init
+from cli.labels import label
 from cli.logs import logs
 from cli.manifest_commands import config, new, schema
-from cli.nodes import cordon, drain, label, uncordon
+from cli.nodes import cordon, drain, uncordon
 from cli.other_tools import ALIASES, INSTEAD, unknown_option
 from cli.plan import plan
 from cli.queries import PlanFailed, StillGoing

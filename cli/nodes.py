@@ -1,4 +1,4 @@
-"""`orbctl cordon, uncordon, drain, label`: commands for nodes."""
+"""`orbctl cordon, uncordon, drain`: commands for nodes."""
 
 from typing import TYPE_CHECKING
 
@@ -10,7 +10,7 @@ from cli.down_nodes import may_still_stop, still_stopping, warn_of_down_nodes
 from cli.fetching import fetch_for_drain
 from cli.formatting import count, duration, listed, now, plain, until
 from cli.outages import despite_outage
-from cli.queries import Failed, LabelChange, Query
+from cli.queries import Failed, Query
 from cli.restores import fail_drain
 from cli.safe_output import outlast_readers
 from cli.scope import Duration, Scope, confirm, finish, timeout_option, with_scope, yes_option
@@ -19,8 +19,7 @@ from cli.signals import postponed_end
 from cli.suggestions import in_scope, suggest_for_all
 from cli.unplaced import warn_of_unplaced
 from orb.cluster import NodeView
-from orb.constraints import check_label
-from orb.errors import InvalidInput, NotFound
+from orb.errors import NotFound
 from orb.lifecycle import Availability
 from orb.spec import DEFAULT_ENVIRONMENT
 
@@ -200,27 +199,6 @@ async def _fetch_first(
     return waited
 
 
-@click.command()
-@click.argument("node", shell_complete=complete_name)
-@click.argument("changes", nargs=-1, required=True, metavar="KEY=VALUE|KEY-…")
-@with_scope
-def label(scope: Scope, *, node: str, changes: tuple[str, ...]) -> None:
-    """Set or remove labels of a node: `label n1 disk=ssd old-`."""
-    change = read_labels(changes)
-
-    async def work(client: "Client") -> None:
-        changed, warnings = await client.change_labels(node, change)
-        click.echo(f"{node}: labels changed" if changed else f"{node}: nothing to change")
-        for line in warnings:
-            note(plain(line))
-        removed = [key for key in change.remove if key not in change.labels]
-        known = [key for view in await client.nodes(node) for key in view.labels] if removed else []
-        if left := [key for key in removed if key in known]:
-            note(f"warning: {', '.join(left)} stays: `labels` of the agent on {node} sets it")
-
-    scope.run(work)
-
-
 def warn_of_last_images(view: NodeView) -> None:
     """Name the services whose image may leave with the node."""
     if view.last_images:
@@ -242,24 +220,6 @@ def warn_of_idle_data(view: NodeView) -> None:
             "move the data of replicas that are scaled down or have ended: copy it before you wipe "
             "the machine"
         )
-
-
-def read_labels(words: tuple[str, ...]) -> LabelChange:
-    """Read `key=value` and `key-`. Raises InvalidInput."""
-    labels, remove = {}, []
-    for word in words:
-        key, equals, value = word.partition("=")
-        if equals:
-            check_label(key, value)
-            labels[key] = value
-        elif word.endswith("-") and len(word) > 1:
-            remove.append(word[:-1])
-        else:
-            raise InvalidInput(
-                f"{word!r} is not a change of a label",
-                remedy="write key=value to set a label, key- to remove it",
-            )
-    return LabelChange(labels=labels, remove=tuple(remove))
 
 
 async def _node(client: "Client", name: str) -> NodeView:

@@ -184,6 +184,8 @@ class LabelChange:
 
     labels: Mapping[str, str] = field(default_factory=dict)
     remove: tuple[str, ...] = ()
+    keep_databases: bool = False
+    """Change nothing, and only warn, if a database would leave its bound folder."""
 
 
 class ImageQuestion(NamedTuple):

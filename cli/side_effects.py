@@ -22,9 +22,14 @@ if TYPE_CHECKING:
 PLAN_WITHIN_S: Final = 10.0
 
 
+def sees_questions() -> bool:
+    """Whether a person at a terminal can read a question and answer it."""
+    return sys.stdin.isatty() and sys.stderr.isatty()
+
+
 def ask_or_warn_of(said: str, *, yes: bool) -> None:
     """Ask on a terminal, unless *said* is empty. Raises Declined."""
-    if said and sys.stdin.isatty() and sys.stderr.isatty():  # else nobody may see the question
+    if said and sees_questions():
         confirm(f"{said}.", yes=yes)
     elif said:  # no refusal: scripts for the released commands pass no -y
         note(f"warning: {said}")

@@ -16,9 +16,9 @@ from controlplane.api.former_images import check_former_images
 from controlplane.api.former_secrets import still_restored, warnings_of_waiting_versions
 from controlplane.api.given_up_data import given_up, warnings_of_return
 from controlplane.api.kept_settings import with_kept_settings
+from controlplane.api.label_effects import effects_of_labels
 from controlplane.api.look import Look
 from controlplane.api.majorities import risks_of_change, warnings_of
-from controlplane.api.misplaced_replicas import warnings_of_labels
 from controlplane.api.node_requests import labels_command, remove_command, rename_command
 from controlplane.api.one_time_work import (
     check_no_work_stops,
@@ -314,9 +314,11 @@ class Changes:
     async def set_labels(self, request: pb.SetLabelsRequest, author: str) -> pb.SetLabelsReply:
         """Add and remove labels of a node."""
         command = labels_command(request)
-        warnings = warnings_of_labels((await self._reading.look(stale=False)).state, command)
+        effects = effects_of_labels((await self._reading.look(stale=False)).state, command)
+        if request.keep_databases and effects.moves_databases:
+            return pb.SetLabelsReply(changed=False, warnings=effects.warnings)
         changed = (await self._proposed(command, request, author)).changed
-        return pb.SetLabelsReply(changed=changed, warnings=warnings if changed else ())
+        return pb.SetLabelsReply(changed=changed, warnings=effects.warnings if changed else ())
 
     async def remove_node(self, request: pb.RemoveNodeRequest, author: str) -> pb.RemoveNodeReply:
         """Remove a node."""

@@ -1,29 +1,17 @@
 """Finds replicas that only run because nothing has ended them: the labels of their node have
-changed, and they cannot move. Also warns of such a change."""
+changed, and they cannot move."""
 
 from collections.abc import Iterator
-from dataclasses import replace
-from typing import Final
 
 from controlplane.api.look import Look
-from controlplane.api.nodes import full_name, listed
+from controlplane.api.nodes import listed
 from controlplane.reconcilers.drain import is_bound, why_it_is_kept
 from controlplane.reconcilers.survey import NO_NODE_MS, Survey
-from controlplane.state.commands import SetLabels
-from controlplane.state.homes import has_local_data
 from controlplane.state.last_tasks import runs_once
-from controlplane.state.suitability import Suitability
-from controlplane.state.tables import Service, State, Task
-from orb.data_folders import database_folders
+from controlplane.state.tables import Service, Task
 from orb.ids import ServiceKey
 from orb.lifecycle import TaskState
 from orb.spec import Placement
-
-_LEAVES_FILES: Final = (
-    "a database with a bound folder stops now if another node suits it. Orb does not copy the "
-    "folder: there it stays down without one, and starts empty with an empty one. Restore the "
-    "label unless that node has its files"
-)
 
 
 def why_misplaced(look: Look, key: ServiceKey) -> str:
@@ -50,41 +38,6 @@ def why_misplaced(look: Look, key: ServiceKey) -> str:
         f"a crash or restart: {listed(list(broken))}; correct the labels with `orbctl label`, or "
         "the constraint"
     )
-
-
-def warnings_of_labels(state: State, command: SetLabels) -> list[str]:
-    """What the change, which is not made yet, does to the services that run on the node."""
-    node = state.nodes.get(command.node)
-    if node is None:
-        return []
-    kept = {key: text for key, text in node.labels.items() if key not in command.remove}
-    changed = replace(node, labels={**kept, **command.labels})
-    before, after = Suitability({node.name: node}), Suitability({node.name: changed})
-    stopped: list[str] = []
-    others: list[str] = []
-    databases: list[str] = []
-    for key in sorted({task.replica.owner for task in state.tasks_at(node.name) if task.wanted}):
-        if (service := state.services.get(key)) is None or runs_once(service.spec):
-            continue
-        placement = service.spec.task.placement
-        if before.suits(placement, node.name) and not after.suits(placement, node.name):
-            moving = databases if _leaves_its_files(state, service) else others
-            (stopped if service.spec.is_global else moving).append(full_name(key))
-    effects = (
-        (stopped, "global services stop there"),
-        (others, "replicas move, or stay down after their next crash or restart if they cannot"),
-        (databases, _LEAVES_FILES),
-    )
-    return [
-        f"warning: {node.name} no longer meets the constraints of {listed(names)}: {effect}"
-        for names, effect in effects
-        if names
-    ]
-
-
-def _leaves_its_files(state: State, service: Service) -> bool:
-    """Whether it is a database with a bound folder, and no volume ties it to its node."""
-    return bool(database_folders(service.spec.task)) and not has_local_data(state, service)
 
 
 def _finds_no_node(seen: Survey, task: Task) -> bool:

@@ -231,7 +231,7 @@ class SetAvailabilityReply(_message.Message):
     def __init__(self, changed: _Optional[bool] = ...) -> None: ...
 
 class SetLabelsRequest(_message.Message):
-    __slots__ = ("node", "labels", "remove", "client", "sequence")
+    __slots__ = ("node", "labels", "remove", "client", "sequence", "keep_databases")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -244,12 +244,14 @@ class SetLabelsRequest(_message.Message):
     REMOVE_FIELD_NUMBER: _ClassVar[int]
     CLIENT_FIELD_NUMBER: _ClassVar[int]
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
+    KEEP_DATABASES_FIELD_NUMBER: _ClassVar[int]
     node: str
     labels: _containers.ScalarMap[str, str]
     remove: _containers.RepeatedScalarFieldContainer[str]
     client: str
     sequence: int
-    def __init__(self, node: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., remove: _Optional[_Iterable[str]] = ..., client: _Optional[str] = ..., sequence: _Optional[int] = ...) -> None: ...
+    keep_databases: bool
+    def __init__(self, node: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., remove: _Optional[_Iterable[str]] = ..., client: _Optional[str] = ..., sequence: _Optional[int] = ..., keep_databases: _Optional[bool] = ...) -> None: ...
 
 class SetLabelsReply(_message.Message):
     __slots__ = ("changed", "warnings")

@@ -6,7 +6,6 @@ import pytest
 
 from controlplane.api.changes import Changes
 from controlplane.api.look import Filter
-from controlplane.api.misplaced_replicas import warnings_of_labels
 from controlplane.api.status import status
 from controlplane.state.commands import SetLabels
 from orb.clock import SystemClock
@@ -15,7 +14,7 @@ from orb.spec import Mode, Mount, MountKind, Placement, ServiceSpec, UpdateConfi
 from orb.v1 import control_pb2 as pb
 from tests.api.looks import a_look
 from tests.api.test_majorities import Server
-from tests.factories import a_service_spec, a_volume
+from tests.factories import a_service_spec, a_volume, joining
 from tests.reconcilers.test_joiners import Real
 
 ON_SSD = Placement(constraints=("node.platform.os==linux", "node.labels.disk==ssd"))
@@ -123,13 +122,56 @@ async def test_a_change_of_labels_names_the_services_that_it_excludes(
     assert reply == pb.SetLabelsReply(changed=True, warnings=warnings)
 
 
-def test_the_warning_says_that_a_database_leaves_its_bound_folder() -> None:
-    folder = Mount(kind=MountKind.BIND, source="/srv/pg", target="/var/lib/postgresql/data")
-    cluster = on_first_node(a_service_spec("db", replicas=1, mounts=(folder,), placement=ON_SSD))
-    (warning,) = warnings_of_labels(cluster.state, SetLabels(node=NodeName("n1"), remove=("disk",)))
-    assert warning == (
-        "warning: n1 no longer meets the constraints of shop.db: a database with a bound folder "
-        "stops now if another node suits it. Orb does not copy the folder: there it stays down "
-        "without one, and starts empty with an empty one. Restore the label unless that node has "
-        "its files"
-    )
+FOLDER = Mount(kind=MountKind.BIND, source="/srv/pg", target="/var/lib/postgresql/data")
+BOUND = a_service_spec("db", replicas=1, mounts=(FOLDER,), placement=ON_SSD)
+NO_COPY = (
+    "Orb does not copy the folder: there it stays down without one, and starts empty with an empty "
+    "one"
+)
+LEAVES = (
+    "warning: n1 no longer meets the constraints of shop.db: a database with a bound folder stops "
+    f"if another node suits it. {NO_COPY}. Keep the label unless that node has its files"
+)
+COMES = (
+    "warning: n2 now meets the constraints of shop.db: a database with a bound folder stops to "
+    f"move to it. {NO_COPY}. Do not use this label unless the node has its files"
+)
+
+
+async def ask(cluster, node, disk, *, keep=True):
+    """The reply, and the label that the node has afterwards."""
+    server = Server(cluster)
+    request = pb.SetLabelsRequest(node=node, labels={"disk": disk}, keep_databases=keep)
+    reply = await Changes(server, server, SystemClock()).set_labels(request, "ann")
+    return reply.changed, list(reply.warnings), cluster.state.nodes[node].labels.get("disk")
+
+
+async def test_a_database_leaves_its_bound_folder_only_if_the_request_allows_it() -> None:
+    cluster = on_first_node(BOUND)
+    assert await ask(cluster, "n1", "hdd") == (False, [LEAVES], "ssd")
+    assert await ask(cluster, "n1", "hdd", keep=False) == (True, [LEAVES], "hdd")
+
+
+async def test_a_label_of_another_node_can_move_such_a_database_too() -> None:
+    cluster = on_first_node(BOUND)
+    label(cluster, "n1", "hdd")
+    cluster.run(10, 2_000)
+    assert await ask(cluster, "n2", "ssd") == (False, [COMES], None)
+    assert await ask(cluster, "n1", "ssd") == (True, [], "ssd")
+    assert await ask(cluster, "n2", "ssd") == (True, [], "ssd")
+
+
+async def test_a_database_with_a_volume_stays_so_nothing_is_held_back() -> None:
+    both = a_service_spec("db", replicas=1, mounts=(FOLDER, a_volume()), placement=ON_SSD)
+    assert await ask(on_first_node(both), "n1", "hdd") == (True, UNMET[1:], "hdd")
+
+
+async def test_a_database_that_is_a_sidecar_moves_with_the_constraints_of_its_service() -> None:
+    cluster = Real(nodes=2)
+    label(cluster, "n1", "ssd")
+    db = joining("db", "vpn", replicas=1)
+    task = replace(db.task, container=replace(db.task.container, mounts=(FOLDER,)))
+    cluster.apply_app(a_service_spec("vpn", replicas=1, placement=ON_SSD), replace(db, task=task))
+    cluster.run(10, 2_000)
+    moves = UNMET[1].replace("shop.db", "shop.vpn")
+    assert await ask(cluster, "n1", "hdd") == (False, [moves, LEAVES], "ssd")

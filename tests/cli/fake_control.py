@@ -119,6 +119,7 @@ class FakeCluster:
     calls: list[tuple[str, Message]] = field(default_factory=list)
     changes: tuple[str, ...] = ("web: new, 3 replicas of app:v1",)
     changed: bool = True
+    warnings_of_labels: list[str] = field(default_factory=list)
     lock: threading.Condition = field(default_factory=threading.Condition)
     version: int = 0
     delivered: dict[str, int] = field(default_factory=dict)
@@ -271,7 +272,9 @@ class FakeControl(ControlServicer):
         self, request: pb.SetLabelsRequest, context: grpc.ServicerContext
     ) -> pb.SetLabelsReply:
         self._note("SetLabels", request, context)
-        return pb.SetLabelsReply(changed=self.cluster.changed)
+        warnings = self.cluster.warnings_of_labels
+        is_held = request.keep_databases and bool(warnings)
+        return pb.SetLabelsReply(changed=self.cluster.changed and not is_held, warnings=warnings)
 
     def RemoveNode(  # noqa: N802 - named by the contract
         self, request: pb.RemoveNodeRequest, context: grpc.ServicerContext

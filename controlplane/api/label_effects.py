@@ -1,0 +1,104 @@
+"""What a change of labels, which is not made yet, does to the services that run."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from typing import Final
+
+from controlplane.api.nodes import full_name, listed
+from controlplane.state import colocation
+from controlplane.state.commands import SetLabels
+from controlplane.state.homes import has_local_data
+from controlplane.state.last_tasks import runs_once
+from controlplane.state.suitability import Suitability
+from controlplane.state.tables import Service, State, Task
+from orb.data_folders import database_folders
+from orb.ids import NodeName, ServiceKey
+
+_NO_COPY: Final = (
+    "Orb does not copy the folder: there it stays down without one, and starts empty with an "
+    "empty one"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class LabelEffects:
+    """The services that have to leave the node, or may now come to it."""
+
+    node: NodeName
+    stopped: tuple[ServiceKey, ...] = ()
+    """Global services that the node no longer suits."""
+    moving: tuple[ServiceKey, ...] = ()
+    """Other services that it no longer suits, except `leaving`."""
+    leaving: tuple[ServiceKey, ...] = ()
+    """Databases that would leave their bound folder on the node."""
+    coming: tuple[ServiceKey, ...] = ()
+    """Databases that would leave their bound folder on another node, which does not suit them."""
+
+    @property
+    def moves_databases(self) -> bool:
+        """Whether a database may start without its files."""
+        return bool(self.leaving or self.coming)
+
+    @property
+    def warnings(self) -> list[str]:
+        """One line for each kind of effect."""
+        leaves = f"a database with a bound folder stops if another node suits it. {_NO_COPY}"
+        comes = f"a database with a bound folder stops to move to it. {_NO_COPY}"
+        moves = "replicas move, or stay down after their next crash or restart if they cannot"
+        effects = (
+            ("no longer", self.stopped, "global services stop there"),
+            ("no longer", self.moving, moves),
+            ("no longer", self.leaving, f"{leaves}. Keep the label unless that node has its files"),
+            ("now", self.coming, f"{comes}. Do not use this label unless the node has its files"),
+        )
+        return [
+            f"warning: {self.node} {when} meets the constraints of "
+            f"{listed([full_name(key) for key in keys])}: {effect}"
+            for when, keys, effect in effects
+            if keys
+        ]
+
+
+def effects_of_labels(state: State, command: SetLabels) -> LabelEffects:
+    """Compare the node's labels before and after the *command*."""
+    node = state.nodes.get(command.node)
+    if node is None:
+        return LabelEffects(command.node)
+    kept = {key: text for key, text in node.labels.items() if key not in command.remove}
+    changed = replace(node, labels={**kept, **command.labels})
+    before, after = Suitability(state.nodes), Suitability({node.name: changed})
+    stopped: set[ServiceKey] = set()
+    moving: set[ServiceKey] = set()
+    leaving: set[ServiceKey] = set()
+    coming: set[ServiceKey] = set()
+    for service in state.services.values():
+        placement = service.spec.task.placement
+        suited = before.suits(placement, node.name)
+        if suited == after.suits(placement, node.name) or runs_once(service.spec):
+            continue
+        tasks = list(_placed(state, service))
+        if not suited:
+            others = (one for one in tasks if one.node != node.name)
+            misplaced = (x for x in others if x.node and not before.suits(placement, x.node))
+            coming.update(key for one in misplaced for key in _databases_with(state, one))
+            continue
+        for task in (one for one in tasks if one.node == node.name):
+            (stopped if service.spec.is_global else moving).add(service.key)
+            leaving.update(_databases_with(state, task))
+    groups = (stopped, moving - leaving, leaving, coming)
+    return LabelEffects(node.name, *(tuple(sorted(keys)) for keys in groups))
+
+
+def _placed(state: State, service: Service) -> Iterator[Task]:
+    for replica in state.replicas_in(service.key):
+        yield from (task for task in state.tasks_in(replica.key) if task.wanted and task.node)
+
+
+def _databases_with(state: State, task: Task) -> list[ServiceKey]:
+    """The databases with a bound folder that move when the task does: its own service and its
+    sidecars. None moves if a volume ties one of them to the node."""
+    keys = (task.replica, *colocation.all_followers(state, [task.replica]))
+    group = [state.services[key.owner] for key in keys if key.owner in state.services]
+    if any(one.spec.is_global or has_local_data(state, one) for one in group):
+        return []
+    return [one.key for one in group if database_folders(one.spec.task)]
