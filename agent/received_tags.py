@@ -1,6 +1,7 @@
 """Restores the tag by which a received image is found, if the engine does not know its pin.
 
 Of an image that a container uses, `docker system prune -a` leaves only the tag that sorts last.
+It also removes the digest of a pulled image that is in two repositories.
 Without this, the next task would fail although its image is here.
 """
 
@@ -12,7 +13,7 @@ from typing import Final
 from agent.image_cleanup import LOOK_EVERY_SECONDS, ImageLedger
 from agent.runtime.base import ImageStore, RuntimeFailure
 from orb.clock import Clock
-from orb.images import received_name
+from orb.images import is_identity, received_name
 from orb.logs import Logger
 
 FILE: Final = "received.json"
@@ -22,7 +23,7 @@ log = Logger("images")
 
 
 class ReceivedTags:
-    """The engine's IDs of the images in *ledger* that have such a tag, in a file of *folder*."""
+    """The engine's IDs of the received and pulled images in *ledger*, in a file of *folder*."""
 
     def __init__(self, ledger: ImageLedger, folder: Path) -> None:
         self._ledger = ledger
@@ -40,7 +41,7 @@ class ReceivedTags:
         if pin not in self._ledger.images:
             return True
         try:
-            identity = await store.identity(received_name(pin))
+            identity = await store.identity(received_name(pin) if is_identity(pin) else pin)
         except RuntimeFailure as failure:  # a task can start without it
             return not failure.temporary
         if identity and identity != self._identities.get(pin):

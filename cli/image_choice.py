@@ -96,6 +96,26 @@ def chosen(question: ImageQuestion, here: Pin, running: str, answer: ImageAnswer
     return here
 
 
+def over_pulled_copy(
+    question: ImageQuestion, copy: Pin, running: Sequence[RunningImage], why: str
+) -> Pin:
+    """The image to deploy if *copy* was pulled earlier, and its registry does not confirm it now
+    because of *why*. It may be older than an image that was sent to the nodes."""
+    if any(copy.is_same(one.digest) for one in running):
+        return copy
+    image = question.image
+    if own := next((one for one in running if one.suits(question)), None):
+        remedy = "; `--from-here` uses the image of this machine" if copy.source else ""
+        note(not_updated(image, ImageAnswer("", "", why)) + remedy)
+        return Pin(own.digest, own.platform, is_shadowed=True)
+    note(
+        f"warning: {image}: using {short(copy.digest)} of "
+        f"{'this machine' if copy.source else 'the nodes'}, which may be outdated, because its "
+        f"registry does not answer ({why})"
+    )
+    return copy
+
+
 def of_cluster(
     question: ImageQuestion, answer: ImageAnswer, running: Sequence[RunningImage]
 ) -> Pin:

@@ -22,6 +22,7 @@ from cli.image_choice import (
     note_other_build,
     of_cluster,
     over_copy_of_nodes,
+    over_pulled_copy,
     without_registry,
 )
 from cli.image_push import send_image
@@ -200,7 +201,7 @@ async def _find(
     older = {question: pin for question, pin in found.items() if not here.is_final(question, pin)}
     older |= await in_private_registries(client, environment, older)
     local = [pin for pin in (found | older).values() if pin.local or pin.is_own]
-    found |= await _pins_of_registries(client, environment, older, _by_name(running, local))
+    found |= await _pins_of_registries(client, environment, older, running, local)
     asked = [question for question in services if question not in found]
     answers = dict(zip(asked, await ask(client, environment, asked) if asked else (), strict=True))
     missing = {each: f"{here.why}; {one.why}" for each, one in answers.items() if not one.pin}
@@ -233,13 +234,15 @@ async def _pins_of_registries(
     client: "Client",
     environment: str,
     found: Mapping[ImageQuestion, Pin],
-    runs: Mapping[str, str],
+    images: _Running,
+    local: Sequence[Pin],
 ) -> dict[ImageQuestion, Pin]:
     """Update this machine's copies: their registries decide what a tag means.
 
     If a registry does not answer, the running image is kept, so that no older copy replaces it
     unnoticed.
     """
+    runs = _by_name(images, local)
     copies = [
         question
         for question, pin in found.items()
@@ -249,11 +252,17 @@ async def _pins_of_registries(
     pins = {}
     for question, here in found.items():
         running = runs.get(normal_name(question.image), "")
-        if question in answers:
-            pins[question] = chosen(question, here, running, answers[question])
-        else:
+        if (answer := answers.get(question)) is None:
             pins[question] = without_registry(question, here, running)
+            continue
+        pins[question] = chosen(question, here, running, answer)
+        if pins[question] is here and here.local is None:
+            pins[question] = over_pulled_copy(question, here, _named(question, images), answer.why)
     return pins
+
+
+def _named(question: ImageQuestion, running: _Running) -> list[RunningImage]:
+    return [one for one in running.values() if one.name == normal_name(question.image)]
 
 
 async def _checked_copies(
@@ -265,10 +274,7 @@ async def _checked_copies(
 ) -> dict[ImageQuestion, Pin]:
     """Check the answers that may be older copies of the nodes. Servers give one if it was tagged on
     a node, or if the registry does not answer."""
-    images = {
-        question: [one for one in running.values() if one.name == normal_name(question.image)]
-        for question in answers
-    }
+    images = {question: _named(question, running) for question in answers}
     runs = {question: [one.digest for one in images[question]] for question in answers}
     own = filter(here.builds, answers)
     kept = {each: pin for each in own if (pin := kept_build(each, answers[each], images[each]))}
@@ -281,6 +287,8 @@ async def _checked_copies(
     }
     for each, pin in found.items():
         note_other_build(each.image, pin, answers[each], images[each], is_own=here.builds(each))
+        if answers[each].why and pin.digest == answers[each].pin:
+            kept[each] = over_pulled_copy(each, pin, images[each], answers[each].why)
     return found | kept
 
 

@@ -119,7 +119,8 @@ class _Finder:
             answers = await self._images.questions.ask_all(slow, ask, within_s=REGISTRY_WITHIN_S)
             copy = self._agreed(answers, [*self._without_engine, *_silent(slow, answers)])
         why = "; ".join(each.why for each in (copy, of_registry) if each.why)
-        return copy if copy.pin else pb.ImageAnswer(why=why)
+        copy.why = "" if is_identity(copy.pin) else why
+        return copy
 
     async def _on_nodes(self, ask: agent_pb2.AskImage) -> list[Answer]:
         answers = await self._images.questions.ask_all(self._nodes[:ASKED_FIRST], ask)
@@ -162,7 +163,7 @@ class _Finder:
             try:
                 found = await self._images.questions.ask(node, ask)
             except Unavailable as error:
-                why = error.message
+                why = f"no answer from {host}: {error.message}"
                 continue
             if found.pin:
                 return pb.ImageAnswer(pin=found.pin)

@@ -63,6 +63,21 @@ def test_the_node_offers_it_unless_it_is_gone(tmp_path: Path, pin: str, *, is_go
     with_bench(tmp_path, story, pruned(tmp_path, pin))
 
 
+def test_a_pulled_image_that_has_lost_its_digest_needs_no_registry(tmp_path: Path) -> None:
+    pin = f"app@sha256:{'d' * 64}"
+
+    async def story(bench: Bench) -> None:
+        await asyncio.sleep(0)
+        bench.store.add(pin, ARCHIVE)
+        bench.images._ledger.brought(pin, pin, Millis(1))
+        await bench.images._tags.note(bench.store, pin)
+        bench.store.names.clear()
+        await bench.have(pinned(pin, pull_policy="never"))
+        assert (bench.said, bench.store.names) == ([], {received_name(pin): PIN})
+
+    with_bench(tmp_path, story, FakeImages())
+
+
 def test_the_ledger_stays_as_older_agents_read_it(tmp_path: Path) -> None:
     pruned(tmp_path, f"sha256:{'e' * 64}")
     [entry] = json.loads((tmp_path / "images" / FILE).read_text())

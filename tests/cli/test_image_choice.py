@@ -130,6 +130,10 @@ KEEPS = (
     f"`docker pull {IMAGE}` before `apply` deploys that"
 )
 NOT_UPDATED = f"{IMAGE} is not updated because its registry does not answer (timeout)"
+OUTDATED = (
+    f"warning: {IMAGE}: using sha256:aaaaaaaaaaaa of {{}}, which may be outdated, because its "
+    "registry does not answer (timeout)"
+)
 IDENTITY = f"sha256:{1:064x}"
 """The ID of the first image of an engine."""
 
@@ -148,7 +152,7 @@ def notes_in(stderr: str) -> list[str]:
         (OLDER, NEWER, "always", NEWER, [USES_REGISTRY]),
         (NEWER, NEWER, "never", OLDER, []),
         (OLDER, OLDER, "missing", OLDER, []),
-        ("", "", "missing", OLDER, []),
+        ("", "", "missing", OLDER, [OUTDATED.format("this machine")]),
     ],
 )
 def test_apply_says_when_a_pushed_build_of_this_machine_and_its_registry_differ(
@@ -162,7 +166,7 @@ def test_apply_says_when_a_pushed_build_of_this_machine_and_its_registry_differ(
     engine.add(IMAGE, ARCHIVE, OLDER)
     engine.registry.add(OLDER)
     runs(cluster, IMAGE, running)
-    cluster.images[IMAGE] = pb.ImageAnswer(pin=answer)
+    cluster.images[IMAGE] = pb.ImageAnswer(pin=answer, why="" if answer else "timeout")
     write(home, f"image: {IMAGE}", "build: .", f"pull_policy: {policy}")
     result = orbctl("apply")
     assert (result.exit_code, pinned(cluster)[0], notes_in(result.stderr)) == (0, deployed, notes)
@@ -189,6 +193,38 @@ def test_the_same_image_stays_as_it_runs_while_its_registry_does_not_answer(
     write(home, f"image: {IMAGE}")
     result = orbctl("apply")
     assert (pinned(cluster), notes_in(result.stderr)) == (running, [NOT_UPDATED])
+
+
+SENT = f"sha256:{'c' * 64}"
+
+
+@pytest.fixture(params=["this machine", "the nodes"])
+def holder(request, cluster: FakeCluster, engine: FakeEngine, home: Path) -> str:
+    """Who has pulled OLDER before its registry stopped answering."""
+    is_here = request.param == "this machine"
+    if is_here:
+        engine.add(IMAGE, ARCHIVE, OLDER)
+    cluster.images[IMAGE] = pb.ImageAnswer(pin="" if is_here else OLDER, why="timeout")
+    write(home, f"image: {IMAGE}")
+    return request.param
+
+
+def test_a_pulled_copy_does_not_replace_a_sent_image_while_the_registry_does_not_answer(
+    orbctl: Orbctl, cluster: FakeCluster, holder: str
+) -> None:
+    runs(cluster, IMAGE, SENT)
+    cluster.description.spec.services[0].task.placement.platform = "linux/arm64"
+    result = orbctl("apply")
+    remedy = "; `--from-here` uses the image of this machine" if holder == "this machine" else ""
+    assert pinned(cluster) == (SENT, "linux/arm64")
+    assert notes_in(result.stderr) == [NOT_UPDATED + remedy]
+
+
+def test_a_pulled_copy_that_no_registry_confirms_is_deployed_with_a_warning(
+    orbctl: Orbctl, cluster: FakeCluster, holder: str
+) -> None:
+    result = orbctl("apply")
+    assert (pinned(cluster), notes_in(result.stderr)) == ((OLDER, ""), [OUTDATED.format(holder)])
 
 
 @pytest.mark.parametrize("case", [("", NEWER, [NOT_UPDATED]), (OLDER, OLDER, [])])

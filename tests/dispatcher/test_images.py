@@ -331,6 +331,18 @@ def test_a_name_is_what_the_nodes_agree_on_else_what_its_registry_has(tmp_path: 
     told(tmp_path, story, n1=one, n2=other)
 
 
+def test_a_copy_of_the_nodes_comes_with_the_refusal_of_its_registry(tmp_path: Path) -> None:
+    store, pin = FakeImages(), f"reg.example/app@sha256:{'a' * 64}"
+    store.names["reg.example/app:v1"], store.login = pin, LOGIN
+
+    async def story(served: Serving, _machines: dict[str, Machine]) -> None:
+        refusal = "reg.example said to n1: authentication required"
+        assert await found(served, "reg.example/app:v1") == (pin, refusal)
+        assert await found(served, "reg.example/app:v1", "never") == (pin, "")
+
+    told(tmp_path, story, n1=store)
+
+
 def test_a_task_is_pulled_as_its_environment_logs_in(tmp_path: Path) -> None:
     store = FakeImages()
     store.login = LOGIN
