@@ -304,8 +304,9 @@ def _of_nodes(look: Look) -> Iterator[str]:
         if silent:
             what, verb = ("node", "is") if len(silent) == 1 else ("nodes", "are")
             names = listed([str(node.name) for node in silent])
-            since = _utc(min(node.status_since for node in silent))
-            yield f"{what} {names} {verb} {verdict.name.lower()} since {since}"
+            times = sorted({_utc(node.status_since) for node in silent})
+            last = f" (the last since {times[-1]})" if len(times) > 1 else ""
+            yield f"{what} {names} {verb} {verdict.name.lower()} since {times[0]}{last}"
     for node in nodes:
         yield from kept_on(look, node.name)
         if node.name in look.with_lost_containers and node.status is NodeStatus.READY:

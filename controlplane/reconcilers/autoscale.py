@@ -7,6 +7,7 @@ from controlplane.autoscale.load import Metric, Workload
 from controlplane.autoscale.policy import Demand, Situation, decide
 from controlplane.autoscale.targets import cpu_target, memory_target
 from controlplane.reconcilers.recovery_wait import most_after_recovery
+from controlplane.reconcilers.replica_tasks import is_over, place_of
 from controlplane.reconcilers.survey import Survey
 from controlplane.state import colocation
 from controlplane.state.choices import CALLED, IDLE, ChooseReplicas
@@ -43,16 +44,31 @@ def _choices(survey: Survey) -> Iterator[ChooseReplicas]:
         if not situation.least and not situation.replicas:
             if is_called:
                 yield ChooseReplicas(service=key, old=0, new=1, metric=CALLED)
-        elif not situation.least and not is_called and _is_idle(workload, situation):
+        elif not situation.least and not is_called and _may_sleep(survey, service, situation):
             yield ChooseReplicas(service=key, old=situation.replicas, new=0, metric=IDLE)
         else:
             yield from _by_load(survey, service, service.spec.autoscale, workload, situation)
 
 
-def _is_idle(workload: Workload, situation: Situation) -> bool:
+def _may_sleep(survey: Survey, service: Service, situation: Situation) -> bool:
     """Whether the service has had no requests for so long that it may scale to zero."""
-    since, then = workload.idle_since_s, situation.now_s - situation.down_after_s
-    return since is not None and since <= then and situation.changed_s <= then
+    since = survey.view.workloads[service.key].idle_since_s
+    then = situation.now_s - situation.down_after_s
+    is_idle = since is not None and since <= then and situation.changed_s <= then
+    return is_idle and not _is_waking(survey, service, then)
+
+
+def _is_waking(survey: Survey, service: Service, then_s: float) -> bool:
+    """Whether a request has started the service, and it was not yet ready at *then_s*. Sleep would
+    hide that it cannot start, and a slow one would never serve clients that give up."""
+    choice, key = service.choice, ReplicaKey(*service.key, 1)
+    if choice is None or choice.metric != CALLED:
+        return False
+    place = place_of(survey.state, service, key)
+    if place is not None and not place.wanted and is_over(place, survey.now):
+        return False  # only the next request starts it again
+    woken = (task for task in survey.state.tasks_in(key) if task.created_at >= choice.at)
+    return not any(task.served_since and task.served_since / 1000 <= then_s for task in woken)
 
 
 def _by_load(

@@ -401,6 +401,7 @@ def test_every_kind_of_problem_is_told_worst_first() -> None:
         a_node("n3", status=NodeStatus.DOWN),
         a_node("n4", status=NodeStatus.SUSPECT),
         a_node("n5", status=NodeStatus.SUSPECT),
+        replace(a_node("n7", status=NodeStatus.DOWN), status_since=NOW + 60_000),
         replace(a_node("n6"), squeezed=True),
     )
     state.brake_since = NOW
@@ -415,7 +416,7 @@ def test_every_kind_of_problem_is_told_worst_first() -> None:
         "server s2 does not answer",
         "server s3 is new and has no vote yet",
         "evictions are paused until half of the nodes have answered for 15 s",
-        f"node n3 is down since {SINCE}",
+        f"nodes n3, n7 are down since {SINCE} (the last since 2023-11-14T22:14:20Z)",
         f"nodes n4, n5 are suspect since {SINCE}",
         "node n6 has less capacity than its tasks reserve",
         "shop.web: 2 of 2 not ready: pulling app:v1",
