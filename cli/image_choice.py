@@ -42,6 +42,8 @@ class Pin:
     """What it is if its registry has it, but shows it only after a login."""
     is_shadowed: bool = False
     """Whether it is what runs, and its name means another image on the nodes."""
+    is_unconfirmed: bool = False
+    """Whether its registry does not answer, so that each service keeps the image that it runs."""
 
     @property
     def local(self) -> LocalImage | None:
@@ -74,9 +76,9 @@ def without_registry(question: ImageQuestion, here: Pin, running: str) -> Pin:
 def chosen(question: ImageQuestion, here: Pin, running: str, answer: ImageAnswer) -> Pin:
     """The image to deploy, given the *answer* of its registry. Says if another may be expected."""
     image = question.image
-    if here.is_own and here.is_same(running) and question.pull_policy != "always":
+    if answer.pin and here.is_own and here.is_same(running) and question.pull_policy != "always":
         # `--build` or `--from-here` may have deployed it on purpose.
-        if answer.pin and not here.is_same(answer.pin):
+        if not here.is_same(answer.pin):
             note(
                 f"{image}: keeping the image of this machine, but its registry has another one; "
                 f"`docker pull {image}` before `apply` deploys that"
@@ -92,7 +94,10 @@ def chosen(question: ImageQuestion, here: Pin, running: str, answer: ImageAnswer
     if "@" in running or (here.local is None and here.is_same(running)):
         remedy = "" if here.is_same(running) else "; `--from-here` uses the image of this machine"
         note(not_updated(image, answer) + remedy)
-        return replace(_as_it_runs(here, running), is_kept=True)
+        return replace(_as_it_runs(here, running), is_unconfirmed=True)
+    if here.is_copy and here.if_private and not here.is_same(running):
+        # With the containerd store, only the registry tells a pull from a build.
+        _warn_of_copy(image, here, answer.why)
     return here
 
 
@@ -101,19 +106,24 @@ def over_pulled_copy(
 ) -> Pin:
     """The image to deploy if *copy* was pulled earlier, and its registry does not confirm it now
     because of *why*. It may be older than an image that was sent to the nodes."""
-    if any(copy.is_same(one.digest) for one in running):
-        return copy
     image = question.image
-    if own := next((one for one in running if one.suits(question)), None):
-        remedy = "; `--from-here` uses the image of this machine" if copy.source else ""
-        note(not_updated(image, ImageAnswer("", "", why)) + remedy)
-        return Pin(own.digest, own.platform, is_shadowed=True)
+    same = any(copy.is_same(one.digest) for one in running)
+    own = next((one for one in running if one.suits(question)), None)
+    if not same and own is None:
+        _warn_of_copy(image, copy, why)
+        return copy
+    remedy = "; `--from-here` uses the image of this machine" if copy.source and not same else ""
+    note(not_updated(image, ImageAnswer("", "", why)) + remedy)
+    kept = copy if same or own is None else Pin(own.digest, own.platform)
+    return replace(kept, is_unconfirmed=True)
+
+
+def _warn_of_copy(image: str, copy: Pin, why: str) -> None:
     note(
         f"warning: {image}: using {short(copy.digest)} of "
         f"{'this machine' if copy.source else 'the nodes'}, which may be outdated, because its "
         f"registry does not answer ({why})"
     )
-    return copy
 
 
 def of_cluster(
@@ -141,7 +151,7 @@ def kept_build(
         return None
     if (own := next((one for one in running if one.suits(question)), None)) is None:
         return None
-    note(_keeps_build(question.image))
+    note(not_updated(question.image, answer) if answer.why else _keeps_build(question.image))
     return Pin(own.digest, own.platform, is_shadowed=True)
 
 
@@ -194,7 +204,7 @@ def over_copy_of_nodes(
         if not replaced:
             return copy
         note(not_updated(image, answer))
-        return Pin(replaced, is_kept=True)
+        return Pin(replaced, is_unconfirmed=True)
     if is_identity(copy.digest) and not replaced:
         if is_own and copy.digest in running:
             note(_keeps_build(image))

@@ -169,9 +169,10 @@ def _pin_of(service: ServiceSpec, found: Mapping[ImageQuestion, Pin], running: _
     pin, own = found[question], running.get(service.name)
     if own is None or own.name != normal_name(question.image):
         return pin
-    if pin.is_shadowed and own.suits(question):
+    keeps_all = pin.is_shadowed or pin.is_unconfirmed
+    if keeps_all and own.suits(question) and own.digest != pin.digest:
         return Pin(own.digest, own.platform)
-    return Pin(own.digest) if (pin.is_kept or pin.is_shadowed) and "@" in own.digest else pin
+    return Pin(own.digest) if (pin.is_kept or keeps_all) and "@" in own.digest else pin
 
 
 def _with_pin(service: ServiceSpec, pin: Pin) -> ServiceSpec:

@@ -42,8 +42,8 @@ class LabelEffects:
     @property
     def warnings(self) -> list[str]:
         """One line for each kind of effect."""
-        leaves = f"a database with a bound folder stops if another node suits it. {_NO_COPY}"
-        comes = f"a database with a bound folder stops to move to it. {_NO_COPY}"
+        leaves = f"a database with a bound folder moves if another node suits it. {_NO_COPY}"
+        comes = f"a database with a bound folder moves to it. {_NO_COPY}"
         moves = "replicas move, or stay down after their next crash or restart if they cannot"
         effects = (
             ("no longer", self.stopped, "global services stop there"),
@@ -83,15 +83,18 @@ def effects_of_labels(state: State, command: SetLabels) -> LabelEffects:
             coming.update(key for one in misplaced for key in _databases_with(state, one))
             continue
         for task in (one for one in tasks if one.node == node.name):
-            (stopped if service.spec.is_global else moving).add(service.key)
+            if task.wanted:
+                (stopped if service.spec.is_global else moving).add(service.key)
             leaving.update(_databases_with(state, task))
     groups = (stopped, moving - leaving, leaving, coming)
     return LabelEffects(node.name, *(tuple(sorted(keys)) for keys in groups))
 
 
 def _placed(state: State, service: Service) -> Iterator[Task]:
+    """The tasks that have a node; for a replica that is down or scaled away, its last one."""
     for replica in state.replicas_in(service.key):
-        yield from (task for task in state.tasks_in(replica.key) if task.wanted and task.node)
+        placed = [task for task in state.tasks_in(replica.key) if task.node]
+        yield from [task for task in placed if task.wanted] or placed[-1:]
 
 
 def _databases_with(state: State, task: Task) -> list[ServiceKey]:

@@ -15,6 +15,7 @@ from orb.v1 import control_pb2 as pb
 from tests.api.looks import a_look
 from tests.api.test_majorities import Server
 from tests.factories import a_service_spec, a_volume, joining
+from tests.reconcilers.settling import failed
 from tests.reconcilers.test_joiners import Real
 
 ON_SSD = Placement(constraints=("node.platform.os==linux", "node.labels.disk==ssd"))
@@ -129,12 +130,12 @@ NO_COPY = (
     "one"
 )
 LEAVES = (
-    "warning: n1 no longer meets the constraints of shop.db: a database with a bound folder stops "
+    "warning: n1 no longer meets the constraints of shop.db: a database with a bound folder moves "
     f"if another node suits it. {NO_COPY}. Keep the label unless that node has its files"
 )
 COMES = (
-    "warning: n2 now meets the constraints of shop.db: a database with a bound folder stops to "
-    f"move to it. {NO_COPY}. Do not use this label unless the node has its files"
+    "warning: n2 now meets the constraints of shop.db: a database with a bound folder moves to "
+    f"it. {NO_COPY}. Do not use this label unless the node has its files"
 )
 
 
@@ -159,6 +160,22 @@ async def test_a_label_of_another_node_can_move_such_a_database_too() -> None:
     assert await ask(cluster, "n2", "ssd") == (False, [COMES], None)
     assert await ask(cluster, "n1", "ssd") == (True, [], "ssd")
     assert await ask(cluster, "n2", "ssd") == (True, [], "ssd")
+
+
+async def test_a_database_that_has_crashed_is_named_too() -> None:
+    cluster = on_first_node(BOUND)
+    label(cluster, "n1", "hdd")
+    cluster.behaviour = failed
+    cluster.run(30, 2_000)
+    assert cluster.where("db/1") == ["-"]
+    assert await ask(cluster, "n2", "ssd") == (False, [COMES], None)
+
+
+async def test_a_database_without_replicas_is_named_too() -> None:
+    cluster = on_first_node(BOUND)
+    cluster.apply_app(replace(BOUND, replicas=0))
+    cluster.run(3_600, 60_000)
+    assert await ask(cluster, "n1", "hdd") == (False, [LEAVES], "ssd")
 
 
 async def test_a_database_with_a_volume_stays_so_nothing_is_held_back() -> None:

@@ -220,6 +220,30 @@ def test_a_pulled_copy_does_not_replace_a_sent_image_while_the_registry_does_not
     assert notes_in(result.stderr) == [NOT_UPDATED + remedy]
 
 
+@pytest.mark.usefixtures("holder")
+@pytest.mark.parametrize("pins", [(SENT, OLDER), (OLDER, SENT), (SENT, NEWER), (NEWER, SENT)])
+def test_a_sent_image_stays_beside_a_pulled_one_of_the_same_name(
+    orbctl: Orbctl, cluster: FakeCluster, home: Path, pins: tuple[str, str]
+) -> None:
+    services_run(cluster, dict(zip(("web", "worker"), pins, strict=True)))
+    add_service(home, f"worker: {{image: '{IMAGE}'}}")
+    result = orbctl("apply", "-d")
+    [request] = cluster.asked("Apply")
+    assert tuple(one.task.container.image_digest for one in request.spec.services) == pins
+    assert [line.partition(";")[0] for line in notes_in(result.stderr)] == [NOT_UPDATED]
+
+
+def test_an_image_of_the_containerd_store_may_be_an_earlier_pull(
+    orbctl: Orbctl, cluster: FakeCluster, engine: FakeEngine, home: Path
+) -> None:
+    engine.add(IMAGE, ARCHIVE, f"reg.example/app@{IDENTITY}")
+    runs(cluster, IMAGE, SENT)
+    cluster.images[IMAGE] = pb.ImageAnswer(why="timeout")
+    write(home, f"image: {IMAGE}")
+    warning = OUTDATED.format("this machine").replace("a" * 12, "0" * 12)
+    assert notes_in(orbctl("apply").stderr) == [warning]
+
+
 def test_a_pulled_copy_that_no_registry_confirms_is_deployed_with_a_warning(
     orbctl: Orbctl, cluster: FakeCluster, holder: str
 ) -> None:
