@@ -180,7 +180,7 @@ async def apply_after_others(
     First waits up to *seconds* for a running release of other services, so that each is judged
     separately; None does not wait. *is_late*: others had time to delete the app and create it
     again. *check* sees the app before each attempt. Raises Conflict if others changed the same
-    parts, and StillGoing.
+    parts, and Failed.
     """
     from orb.wire import to_record
 
@@ -240,7 +240,7 @@ async def apply_planned(
     check: "Callable[[Seen], None]",
 ) -> AppliedRelease:
     """Apply a saved plan for an app with the spec *base* (None if unknown). If the plan was already
-    applied, as after a timeout, report its release. Raises Conflict, StillGoing."""
+    applied, as after a timeout, report its release. Raises Conflict, Failed."""
     request, seen = await with_changes_since(client, request, base)
     try:
         return await apply_after_others(client, request, seen, seconds, check=check)
@@ -343,7 +343,7 @@ async def wait_for_paused_release(
     client: "Client", environment: str, app: str, services: "Collection[str]", seconds: float | None
 ) -> None:
     """Wait while a person has paused the rollout of other services, because a new release would
-    resume it. None does not wait. Raises StillGoing."""
+    resume it. None does not wait. Raises Failed."""
     if services and seconds is not None:
         seen = await current_app(client, environment, app)
         if seen.newest is not None and paused_by(seen.newest):

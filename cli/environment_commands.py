@@ -12,6 +12,7 @@ import click
 from cli.completion import completes
 from cli.output import output_option, print_views
 from cli.queries import Query
+from cli.safe_output import outlast_readers
 from cli.scope import ENVIRONMENT, Scope, with_scope, yes_option
 from cli.screen import note
 from cli.suggestions import in_scope, suggest_environment
@@ -137,6 +138,7 @@ def set_(
     async def work(client: "Client") -> tuple[bool, tuple[str, ...]]:
         return await client.store_secret(environment, name, content, spare_work=not interrupt)
 
+    outlast_readers()  # a release may begin, so the exit code must still be the result
     changed, lines = scope.run(work)
     if not changed and not lines:
         click.echo(f"{name}: nothing to change")

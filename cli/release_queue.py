@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING, cast
 
 from cli.formatting import duration
 from cli.older_servers import paused_by
-from cli.queries import Query, StillGoing
+from cli.queries import Failed, Query
 from cli.screen import note
 from cli.unfinished_releases import others_under_way, own_under_way
 
@@ -19,7 +19,7 @@ async def wait_for_others(
     client: "Client", releases: "Sequence[ReleaseView]", mine: frozenset[str], seconds: float
 ) -> None:
     """Wait for a running or paused release that only changes parts other than *mine*, because a new
-    release would continue it. Raises StillGoing."""
+    release would continue it. Raises Failed after *seconds*: nothing continues then."""
     import asyncio
 
     newest = next((view for view in releases if view.current), None)
@@ -34,8 +34,8 @@ async def wait_for_others(
     what = f"release {newest.number} of {newest.app}, which changes {', '.join(sorted(theirs))},"
     how = f"was paused by {who}" if who else "is under way"
     verb = "resume" if who else "status"
-    remedy = f"{'resume' if who else 'follow'} it with `orbctl rollout {verb} {newest.app}`, "
-    remedy += "or apply with -d"
+    remedy = f"{'resume' if who else 'follow'} it with `orbctl rollout {verb} {newest.app}` "
+    remedy += "and repeat this command, or repeat it with -d"
     note(f"{what} {how}: this release starts after it (-d does not wait)")
     if own := ", ".join(sorted(own_under_way(releases, mine))):
         remedy = f"to replace the unfinished change of {own} at once, repeat this with -d"
@@ -45,7 +45,7 @@ async def wait_for_others(
             await _until_over(client, newest)
     except TimeoutError:
         waited = duration(round(seconds * 1000))
-        raise StillGoing(
+        raise Failed(
             f"{what} is still under way after {waited}: nothing was applied", remedy=remedy
         ) from None
 

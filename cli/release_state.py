@@ -102,8 +102,7 @@ def outcome(known: ReleaseState) -> str:
 def _of_app(known: ReleaseState, release: ReleaseView) -> str:
     """`done` when the whole app runs and was monitored, `down` if it will not run by itself."""
     if not release.current:
-        failing = {view.service for view in known.rollouts or () if view.health == "failing"}
-        return "down" if failing & _unchanged_parts(known) else "done"
+        return _of_own_parts(known)
     views = [view for view in known.rollouts or () if view.release == known.number]
     # A view from before the end of the release may tell of a replica that it has repaired since.
     if any(view.health == "failing" and view.status != "rolling" for view in views):
@@ -112,6 +111,16 @@ def _of_app(known: ReleaseState, release: ReleaseView) -> str:
         return "done" if all(view.health == "healthy" for view in views) else ""
     # These servers do not report the health of services.
     return "done" if known.changed or known.is_healthy else ""
+
+
+def _of_own_parts(known: ReleaseState) -> str:
+    """The same once another release has begun. The command that made this one still monitors the
+    services that it has changed: a waiting `apply` begins before that time is over."""
+    mine = _unchanged_parts(known)
+    healths = {view.health for view in known.rollouts or () if view.service in mine}
+    if "failing" in healths:
+        return "down"
+    return "" if known.changed and healths & {"starting", "watched"} else "done"
 
 
 def _unchanged_parts(known: ReleaseState) -> frozenset[str]:

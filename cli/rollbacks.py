@@ -57,19 +57,32 @@ class Declared:
             )
         else:
             self._check(now, "the rest runs")
+            self._warn_of_undos(now)
 
     def _check(self, now: Seen, effect: str) -> None:
         for back in now.releases:
-            if now.spec is None or not is_rollback_of(back, self.release):
-                continue
-            differing = touched(now.spec, self.spec, self.reserving)
-            if lost := differing.intersection(self.services, changed_parts(back)):
+            if is_rollback_of(back, self.release) and (lost := self._lost(now, back)):
                 raise Failed(
-                    f"release {back.number} of {back.app} has rolled back the version of "
-                    f"{', '.join(sorted(lost))} that this manifest declares; {effect}",
+                    f"release {back.number} of {back.app} has rolled back the version of {lost} "
+                    f"that this manifest declares; {effect}",
                     remedy=f"`orbctl rollout history {back.app}` shows why; correct the cause and "
                     "apply again",
                 )
+
+    def _warn_of_undos(self, now: Seen) -> None:
+        """No failure: the changes that people have made meanwhile stay."""
+        for back in now.releases:
+            is_undo = 0 < back.restores < self.release < back.number and not is_scaled(back)
+            if is_undo and (lost := self._lost(now, back)):
+                note(
+                    f"warning: release {back.number} of {back.app} has undone the version of "
+                    f"{plain(lost)} that this manifest declares; the rest runs"
+                )
+
+    def _lost(self, now: Seen, back: "ReleaseView") -> str:
+        """The declared services that *back* has changed, and that now differ."""
+        differing = touched(now.spec, self.spec, self.reserving) if now.spec else frozenset[str]()
+        return ", ".join(sorted(differing.intersection(self.services, changed_parts(back))))
 
 
 async def undos_that_also_scale(

@@ -15,7 +15,7 @@ from click import unstyle
 
 from cli.app_commands import _until_stopped
 from cli.progress import News, block
-from cli.release_state import ReleaseState
+from cli.release_state import ReleaseState, outcome
 from orb.cluster import RolloutView
 from orb.v1 import types_pb2
 from orb.wire import to_message
@@ -289,6 +289,27 @@ def a_rollout(updated: int, phase: str, message: str = "") -> RolloutView:
         old=3 - updated,
         message=message,
     )
+
+
+@pytest.mark.parametrize(
+    ("health", "later", "changed", "result"),
+    [
+        ("watched", "api", True, ""),
+        ("starting", "api", True, ""),
+        ("failing", "api", True, "down"),
+        ("healthy", "api", True, "done"),
+        ("watched", "web", True, "done"),
+        ("watched", "api", False, "done"),
+    ],
+)
+def test_a_command_monitors_its_services_although_another_release_has_begun(
+    health, later, changed, result
+) -> None:
+    own = a_release_view(2, current=False, parts=("web",))
+    releases = (a_release_view(3, status="rolling", parts=(later,)), own)
+    known = a_picture(replace(a_rollout(3, ""), release=3, health=health))
+    known = replace(known, number=2, releases=releases, replicas=(), changed=changed)
+    assert outcome(known) == result
 
 
 def test_why_a_new_task_is_not_ready_is_told_though_the_old_ones_serve() -> None:

@@ -201,7 +201,7 @@ def test_what_a_person_has_paused_does_not_go_on_with_a_release_of_other_service
 
     result = orbctl("apply", "--timeout", "0.3s", "--no-deps", "web")
 
-    assert (result.exit_code, cluster.asked("Apply")) == (3, []), result.stderr
+    assert (result.exit_code, cluster.asked("Apply")) == (1, []), result.stderr
     assert "which changes api, was paused by user:ann" in result.stderr
     assert orbctl("apply", "-d", "--no-deps", "web").exit_code == 0
 
@@ -231,7 +231,7 @@ def test_a_paused_rollout_that_was_scaled_since_does_not_go_on_either(
     result = orbctl(*words, "--timeout", "0.3s")
 
     made = [name for name, _ in cluster.calls if name in {"Apply", "Restart", "Undo"}]
-    assert (result.exit_code, made) == (3, []), result.stderr
+    assert (result.exit_code, made) == (1, []), result.stderr
     assert "which changes api, was paused by user:ann" in result.stderr
     assert orbctl(*words, "-d").exit_code == 0
 

@@ -36,3 +36,8 @@ def test_a_replacement_does_not_end_after_the_removal(cluster: FakeCluster) -> N
     cluster.status = a_status(servers=(a_server("s1", "leader"), a_server("s2", healthy=False)))
     unread("server replace s2 s2=10.0.0.4 -y --timeout 30s")
     assert [type(one) for one in changes(cluster)] == [pb.RemoveServerRequest, pb.AddServerRequest]
+
+
+def test_a_stored_secret_is_a_success(cluster: FakeCluster, tmp_path: Path) -> None:
+    (file := tmp_path / "password").write_text("hush")
+    assert (unread(f"secret set db --file {file}"), len(cluster.asked("SetSecret"))) == (0, 1)

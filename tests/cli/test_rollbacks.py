@@ -109,6 +109,17 @@ def test_apply_fails_if_a_version_of_the_manifest_is_rolled_back_during_its_rele
     assert (result.exit_code, errors(result.stderr)) == (1, [f"{ERROR.format(4)}the rest runs"])
 
 
+@pytest.mark.parametrize(("web", "warnings"), [(1, 1), (2, 0)])
+def test_apply_warns_if_a_person_has_undone_a_version_of_the_manifest_meanwhile(
+    orbctl: Orbctl, cluster: FakeCluster, home: Path, web: int, warnings: int
+) -> None:
+    cluster.description = described(home, web, 2, a_release_view(3, restores=1, parts=("web",)))
+    write(home, 2, 2)
+    result = orbctl("apply")
+    said = "warning: release 3 of shop has undone the version of web that this manifest declares"
+    assert (result.exit_code, result.stderr.count(said)) == (0, warnings)
+
+
 def test_wait_names_the_other_service_that_was_rolled_back(
     orbctl: Orbctl, cluster: FakeCluster, home: Path
 ) -> None:
