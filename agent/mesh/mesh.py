@@ -87,6 +87,7 @@ class Mesh:
         """When all of the network was last compared with the plan."""
         self._key = ""
         self._port = Port(clock, folder)
+        self._endpoints = wireguard.Endpoints()
         self._reach = Reach(clock, self._peers_changed)
         self._delivery = Delivery(clock, self._peers_changed)
         self.peers_changed: Callable[[], None] = lambda: None
@@ -290,6 +291,7 @@ class Mesh:
             await wireguard.remove_locked_out(card, silent, now, self._commands)
             known = (await self.key(), self._folder, now, self._commands)
             await self._port.use(lambda: wireguard.configure(card, plan, *known))
+            await self._endpoints.renew(card, plan, silent, self._commands)
         if card and plan.way is Way.VXLAN:
             await have_neighbours(filter(plan.has_way_to, plan.peers), card, self._commands)
         await have_routes(plan, card, self._commands)

@@ -52,6 +52,28 @@ class Device:
     peers: Mapping[str, Known]
 
 
+class Endpoints:
+    """Returns peers to their planned endpoints. WireGuard sends to where the last packet came from,
+    so two machines stay at their former addresses, and are cut off when these are removed."""
+
+    def __init__(self) -> None:
+        self._planned: Mapping[str, str] = {}
+        self._silent: frozenset[str] = frozenset()
+
+    async def renew(
+        self, card: str, plan: Plan, silent: Collection[str], commands: Commands
+    ) -> None:
+        """Set the endpoints that the plan has changed, and those of peers that have just become
+        *silent*. Only once: one behind NAT is not reached until it sends. Raises MeshFailure."""
+        planned = {peer.key: endpoint(peer) for peer in plan.peers if peer.key}
+        due = {key for key, at in planned.items() if self._planned.get(key, at) != at}
+        if due := due | (planned.keys() & silent) - self._silent:
+            peers = read(await commands.run("wg", "show", card, "dump")).peers
+            stale = sorted(k for k in due & peers.keys() if peers[k].endpoint != planned[k])
+            await _set_peers(card, [("peer", k, "endpoint", planned[k]) for k in stale], commands)
+        self._planned, self._silent = planned, frozenset(silent)
+
+
 async def own_key(folder: Path, commands: Commands) -> str:
     """The public key of this machine. The private key is generated once, in a file that only root
     reads, and again if that is damaged."""

@@ -1,11 +1,19 @@
 """Only what differs is told to WireGuard."""
 
+from dataclasses import replace
+from ipaddress import IPv4Address
 from pathlib import Path
 
 import pytest
 
 from agent.mesh.commands import MeshFailure
-from agent.mesh.wireguard import KEEPALIVE_SECONDS, KEY_FILE, configure, remove_locked_out
+from agent.mesh.wireguard import (
+    KEEPALIVE_SECONDS,
+    KEY_FILE,
+    Endpoints,
+    configure,
+    remove_locked_out,
+)
 from tests.agent.mesh.builders import a_peer, a_plan
 
 OWN, SECOND, THIRD, OLD = (letter * 42 + "A=" for letter in "ABCD")
@@ -64,6 +72,19 @@ async def test_a_peer_that_answers_from_another_address_keeps_it() -> None:
 
     assert await configured(answering) == []
     assert await configured(silent) == [("peer", SECOND, "endpoint", "192.0.2.2:51820")]
+
+
+async def test_a_peer_is_looked_for_once_at_its_new_address_and_once_when_it_falls_silent() -> None:
+    endpoints, peer = Endpoints(), a_peer(2, SECOND)
+    moved = replace(peer, endpoint=IPv4Address("198.51.100.2"))
+    steps = [(peer, ()), (moved, ()), (moved, ()), (moved, {SECOND}), (moved, {SECOND})]
+    told = []
+    for planned, silent in steps:
+        wg = Wg(shown(SECOND, 2, at="203.0.113.2:40000"))
+        await endpoints.renew("card", a_plan(1, [planned]), silent, wg)
+        told.append(wg.told)
+    new = [("peer", SECOND, "endpoint", "198.51.100.2:51820")]
+    assert told == [[], new, [], new, []]
 
 
 @pytest.mark.parametrize(
