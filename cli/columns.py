@@ -154,7 +154,7 @@ CONFIGS: Final = (
 SECRETS: Final = (
     Column("APP", lambda view, _now: view.app or "(stored)"),
     Column("SECRET", lambda view, _now: view.name),
-    Column("EXTERNAL", lambda view, _now: yes(view.external)),
+    Column("EXTERNAL", lambda view, _now: yes(view.external) if view.app else "-"),
     Column("SIZE", lambda view, _now: memory(view.size_bytes)),
     Column("USERS", lambda view, _now: ", ".join(view.users) or "-"),
     Column("CHANGED", lambda view, now: age(view.changed_at, now)),

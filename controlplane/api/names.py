@@ -125,9 +125,10 @@ def _unknown(state: State, asked: Asked) -> NotFound:
     alike = [one.key for one in others if asked.kind in {"", one.kind}]
     elsewhere = sorted({key[0] for key in alike if not isinstance(key, str)})
     if elsewhere and asked.environment:
+        how = f"add -e {elsewhere[0]}" if len(elsewhere) == 1 else "choose one with -e"
         return NotFound(
             f"there is no {asked.name!r} in the environment {asked.environment!r}",
-            remedy=f"there is one in {', '.join(elsewhere)}: add -e {elsewhere[0]}",
+            remedy=f"there is one in {', '.join(elsewhere)}: {how}",
         )
     known = {key.service for key in state.services} | {key.app for key in state.apps}
     known |= {f"{key.app}.{key.service}" for key in state.services}

@@ -120,6 +120,13 @@ def test_an_unknown_name_gets_a_suggestion(
     assert (caught.value.message, caught.value.remedy) == (message, remedy)
 
 
+def test_of_several_environments_none_is_suggested() -> None:
+    state = a_state_with(*(a_service("db", environment=one) for one in ("default", "staging")))
+    with pytest.raises(NotFound) as caught:
+        resolve(state, Asked("stagin", "db"))
+    assert caught.value.remedy == "there is one in default, staging: choose one with -e"
+
+
 def test_an_app_comes_before_a_node_only_on_request() -> None:
     state, asked = a_state_with(a_service("web"), a_node("shop")), Asked("default", "shop")
     assert str(resolve(state, asked, app_before_node=True)) == "app shop"

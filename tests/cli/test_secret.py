@@ -111,7 +111,7 @@ def test_lists_name_users_and_no_contents(orbctl: Orbctl, cluster: FakeCluster) 
     listed = [line.split() for line in orbctl("secret", "ls").stdout.splitlines()]
     assert listed == [
         ["APP", "SECRET", "EXTERNAL", "SIZE", "USERS", "CHANGED"],
-        ["(stored)", "db_pass", "no", "7B", "shop.db,", "shop.web", "-"],
+        ["(stored)", "db_pass", "-", "7B", "shop.db,", "shop.web", "-"],
     ]
     assert orbctl("get", "configs", "-o", "name").stdout == "shop.site\n"
     found = [line.split() for line in orbctl("get", "cm").stdout.splitlines()]
