@@ -51,12 +51,23 @@ def _of_volume(old: VolumeSpec, new: VolumeSpec) -> str:
         may_be_own = not all(names) and "".join(names).startswith("orb-")
         return "" if may_be_own else other
     is_local = {old.driver, new.driver} <= {"", "local"}
-    if old.external or new.external or not is_local or old.driver_opts == new.driver_opts:
+    if not is_local or old.driver_opts == new.driver_opts:
         return ""
-    if new.outside_name and not new.driver_opts:
-        first = "is the one that first had its name, with the `driver_opts` and data of that one"
+    return _with_other_options(new, names[1]) if names[1] else other
+
+
+def _with_other_options(volume: VolumeSpec, name: str) -> str:
+    """What becomes of a volume that keeps its *name* in the engine."""
+    first = "is the one that first had its name, with the `driver_opts` and data of that one"
+    if volume.external:
+        return f"{first}. If its `driver_opts` have changed since, that is older data"
+    if not volume.driver_opts:
         return f"{first}. For a new, empty one, change its `name` too"
-    return other
+    return (
+        f"may not use its new `driver_opts`: {name} keeps its former place and data, also for apps "
+        "that have it as `external`. If Orb has created it, this app gets another volume, without "
+        "that data; else it stays there. To move it, change its `name` too, in all apps that use it"
+    )
 
 
 def _networks(spec: AppSpec) -> dict[str, NetworkSpec]:

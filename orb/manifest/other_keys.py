@@ -131,7 +131,8 @@ VOLUME: Final[Table] = table(
         "driver_opts",
         "options of the driver, such as NFS or a size; paths and disks need permission. A change "
         "leads to another local volume, without the former data; one with a `name` keeps them if "
-        "you remove them all",
+        "you remove them all, or if Orb has not created it. Change its `name` too: `external` and "
+        "`docker volume` still find the former data under that",
     ),
     honoured("external", "it exists on the node; Orb neither creates nor removes it"),
     honoured("labels", "labels of a new volume"),

@@ -45,7 +45,7 @@ _UNIT_MS: Final = {
 _SIZE: Final = re.compile(
     r"\+?((?:\d+\.?\d*|\.\d+)(?:e[+-]?\d{1,3})?) ?([kmgtp]?)(?:i?b)?", re.IGNORECASE
 )
-_MEANT_AS_OCTAL: Final = re.compile("[4-7][04-7][04-7]")
+_MEANT_AS_OCTAL: Final = re.compile("[12]?[4-7][04-7][04-7]")
 """Permissions that users often write without the leading zero."""
 _TRUE: Final = frozenset({"true", "yes", "on", "y"})
 _FALSE: Final = frozenset({"false", "no", "off", "n"})

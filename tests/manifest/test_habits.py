@@ -69,6 +69,8 @@ def test_replicas_that_write_to_different_volumes_are_told_of(
     ("mode", "said"),
     [
         ("440", "`mode` 440 is read as a decimal number, as in Compose: 0670\n  Write 0440."),
+        ("1777", "`mode` 1777 is read as a decimal number, as in Compose: 3361\n  Write 01777."),
+        ("1023", ""),
         ("0440", ""),
         ("'440'", ""),
         ("288", ""),

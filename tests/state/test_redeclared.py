@@ -21,6 +21,16 @@ SAME = (
     "warning: the volume data is the one that first had its name, with the `driver_opts` and data "
     "of that one. For a new, empty one, change its `name` too"
 )
+FIRST = SAME.replace(
+    "For a new, empty one, change its `name` too",
+    "If its `driver_opts` have changed since, that is older data",
+)
+UNCLEAR = (
+    "warning: the volume data may not use its new `driver_opts`: common keeps its former place and "
+    "data, also for apps that have it as `external`. If Orb has created it, this app gets another "
+    "volume, without that data; else it stays there. To move it, change its `name` too, in all "
+    "apps that use it"
+)
 KEPT = (
     "warning: the network back may keep its former settings: an engine cannot change a network. "
     "Change its `name` too, in all apps that use it"
@@ -57,6 +67,9 @@ def warnings(*specs: AppSpec) -> list[str]:
         ({}, DISK, [OTHER]),
         (DISK, {}, [OTHER]),
         (NAMED | DISK, NAMED, [SAME]),
+        (NAMED, NAMED | DISK, [UNCLEAR]),
+        (NAMED | {"external": True}, NAMED | DISK, [UNCLEAR]),
+        (NAMED | DISK, NAMED | {"external": True}, [FIRST]),
         (NAMED, NAMED | {"external": True}, []),
         ({}, {"outside_name": "orb-3f9a1c-n1-default-shop-data"}, []),
         ({}, {"driver": "local", "labels": {"a": "b"}}, []),
