@@ -3,7 +3,7 @@
 import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
 from enum import Enum
 from ipaddress import ip_network
 from pathlib import Path
@@ -189,6 +189,12 @@ class AgentConfig:
     )
 
 
+def options_among_labels(config: AgentConfig) -> list[str]:
+    """The labels that are named like options: in a file, all lines after `[labels]` are labels."""
+    options = {one.name.replace("_", "-") for one in fields(config)}
+    return sorted(key for key in config.labels if key.replace("_", "-") in options)
+
+
 def read_config(arguments: Sequence[str], environ: Mapping[str, str]) -> AgentConfig:
     """The configuration of this agent. Raises InvalidInput or NotFound; `--help` exits."""
     config = load(AgentConfig, program="agent", about=ABOUT, arguments=arguments, environ=environ)
@@ -198,6 +204,11 @@ def read_config(arguments: Sequence[str], environ: Mapping[str, str]) -> AgentCo
         raise InvalidInput(
             "`task-clients` has no effect, because the ports of tasks are open to all clients",
             remedy="also set `close-task-ports = true`",
+        )
+    if "/" in config.proxy_address or config.proxy_address.count(":") == 1:
+        raise InvalidInput(
+            f"`proxy-address` is {config.proxy_address!r}, which is not an address",
+            remedy="write it without a port or prefix length, as 10.0.0.5",
         )
     may_use_engine = config.runtime in {RuntimeKind.AUTO, RuntimeKind.DOCKER}
     if may_use_engine and not re.match(r"unix:/|\w+://[^/]", config.docker_host):

@@ -21,7 +21,7 @@ from agent.agent import Agent, AgentParts
 from agent.changed_address import lost_addresses, missing_address, start_again, until_changed
 from agent.changed_runtime import check_runtime
 from agent.cluster import NODE_FILE, DiskCluster, check_authority, check_node, forget
-from agent.config import AgentConfig, RuntimeKind, read_config
+from agent.config import AgentConfig, RuntimeKind, options_among_labels, read_config
 from agent.facts import MachineFacts, Offer, UsageMeter
 from agent.files import DiskFiles
 from agent.folder_lock import lock_folder
@@ -89,6 +89,8 @@ def _run(config: AgentConfig) -> int:
     Credentials.in_directory(config.certs).check()
     with log_output.in_background(config.log_level, config.log_format), lock_folder(config.data):
         _check_folder(config)
+        for name in options_among_labels(config):
+            log.warning("a label is named like an option: put options before [labels]", label=name)
         check_not_copied(config.data / "processes")
         tracing = telemetry.start("orb-agent", config.name, config.otlp_endpoint)
         try:
@@ -112,6 +114,7 @@ def _check_folder(config: AgentConfig) -> None:
 
 def _leave(config: AgentConfig) -> int:
     """End and remove all tasks of the agent on this machine; named volumes stay."""
+    has_folder = config.data.exists()
     with lock_folder(config.data):
         _check_folder(config)
         count = asyncio.run(_end_tasks(config))
@@ -120,7 +123,12 @@ def _leave(config: AgentConfig) -> int:
         (config.data / NODE_FILE).unlink(missing_ok=True)
         if memory := memory_folder(config.memory, mount_table()):
             shutil.rmtree(memory / owner_of(config), ignore_errors=True)
-    sys.stdout.write(f"tasks ended: {count}; nothing of the cluster runs on this machine now\n")
+    left = (
+        f"{config.data.absolute()} did not exist. If the agent has another `data`, repeat this "
+        "with it: its proxy, processes and network may still be there"
+    )
+    result = "nothing of the cluster runs on this machine now" if has_folder else left
+    sys.stdout.write(f"tasks ended: {count}; {result}\n")
     return 0
 
 

@@ -196,6 +196,8 @@ def _write_context(
         use(name)
     how = "it is the current one" if current_name() == name else f"use it with --context {name}"
     click.echo(f"The context {name} is written; {how}.")
+    if known is not None and known.certificates != certificates:
+        note(f"warning: the context {name} now uses {certificates}, not {known.certificates}")
 
 
 def _server(word: str) -> tuple[str, str]:

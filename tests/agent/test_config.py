@@ -2,7 +2,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.config import ABOUT, AgentConfig, RuntimeKind, read_config
+from agent.config import ABOUT, AgentConfig, RuntimeKind, options_among_labels, read_config
 from orb.config import help_text
 from orb.config_kinds import Address
 from orb.errors import InvalidInput
@@ -47,12 +47,20 @@ def test_file_environment_and_flags_are_one_table(tmp_path: Path) -> None:
         (["--name", "n1", "--servers", ""], "`servers` is empty"),
         ([*LEAST, "--runtime", "podman"], "not one of auto, docker, process, fake"),
         ([*LEAST, "--devices", "gpu=many"], "the count is not between 0 and 1024"),
+        ([*LEAST, "--proxy-address", "10.0.0.5:80"], "which is not an address"),
+        ([*LEAST, "--proxy-address", "10.0.0.5/24"], "which is not an address"),
         ([*LEAST, "--cpus", "-1"], "not between 0 and 65536"),
     ],
 )
 def test_bad_options_are_refused_with_their_source(arguments: list[str], message: str) -> None:
     with pytest.raises(InvalidInput, match=message):
         read_config(arguments, {})
+
+
+def test_an_option_below_the_table_of_labels_is_noticed(tmp_path: Path) -> None:
+    (file := tmp_path / "agent.toml").write_text('[labels]\nzone = "a"\nproxy-address = "::1"\n')
+    config = read_config([*LEAST, "--config", str(file)], {})
+    assert options_among_labels(config) == ["proxy-address"]
 
 
 def test_help_names_every_option() -> None:

@@ -166,3 +166,12 @@ def test_a_node_with_containers_refuses_the_certificates_of_another_ca(
         code, said = run(*verb, *options(tmp_path, certificates))
         assert code == 1
         assert said.startswith("orb-agent: the certificates of this node are signed by another CA")
+
+
+def test_leave_says_that_the_data_folder_may_be_the_wrong_one(
+    tmp_path: Path, certificates: Path
+) -> None:
+    command = [sys.executable, "-m", "agent.main", "leave", *options(tmp_path, certificates)]
+    first, second = (subprocess.check_output(command, text=True) for _ in range(2))
+    assert first.startswith(f"tasks ended: 0; {tmp_path / 'data'} did not exist. ")
+    assert second == "tasks ended: 0; nothing of the cluster runs on this machine now\n"

@@ -23,3 +23,10 @@ def test_a_cluster_keeps_a_name_with_punctuation(home: Path) -> None:
     result = CliRunner().invoke(main, command)
     first = f"CA of Shop, Inc.: {home}/certs/ca (kept)"
     assert (result.stdout.splitlines()[0], result.stderr) == (first, "")
+
+
+def test_it_says_if_the_context_gets_the_certificate_of_another_user(home: Path) -> None:
+    command = ["init", str(home / "certs"), "--cluster", "t", "--server", "s1=10.0.0.1", "--user"]
+    said = [CliRunner().invoke(main, [*command, user]).stderr for user in ("ann", "ann", "bob")]
+    users = home / "certs" / "users"
+    assert said == ["", "", f"warning: the context t now uses {users}/bob, not {users}/ann\n"]
