@@ -190,8 +190,10 @@ class AgentConfig:
 
 
 def options_among_labels(config: AgentConfig) -> list[str]:
-    """The labels that are named like options: in a file, all lines after `[labels]` are labels."""
-    options = {one.name.replace("_", "-") for one in fields(config)}
+    """The labels that are named like options: in a file, all lines after `[labels]` are labels.
+    Words such as `memory` and `runtime` are usual labels too."""
+    names = (one.name.replace("_", "-") for one in fields(config))
+    options = {"address", "certs", *(name for name in names if "-" in name)}
     return sorted(key for key in config.labels if key.replace("_", "-") in options)
 
 

@@ -164,7 +164,7 @@ def ending(wanted: Desired | None, seen: Container | None, condemned: str) -> tu
     if seen is None:
         return TaskState.FAILED, "its container was removed from outside"
     if seen.exit_code == 0:
-        return TaskState.STOPPED, ""
+        return TaskState.STOPPED, seen.error  # a script may not have noticed a killed command
     return TaskState.FAILED, _why(seen)
 
 

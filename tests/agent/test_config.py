@@ -58,7 +58,7 @@ def test_bad_options_are_refused_with_their_source(arguments: list[str], message
 
 
 def test_an_option_below_the_table_of_labels_is_noticed(tmp_path: Path) -> None:
-    (file := tmp_path / "agent.toml").write_text('[labels]\nzone = "a"\nproxy-address = "::1"\n')
+    (file := tmp_path / "agent.toml").write_text('[labels]\ndata = "a"\nproxy-address = "::1"\n')
     config = read_config([*LEAST, "--config", str(file)], {})
     assert options_among_labels(config) == ["proxy-address"]
 

@@ -26,7 +26,7 @@ from agent.runtime.containers.body import (
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.events import Events
 from agent.runtime.containers.images import Images
-from agent.runtime.containers.observed import with_cause
+from agent.runtime.containers.observed import CHILD_KILLED, running_of, with_cause
 from agent.runtime.containers.runtime import DockerRuntime
 from agent.runtime.containers.tasks import TaskContainers
 from orb.clock import SystemClock
@@ -105,6 +105,20 @@ class Listing(Engine):
         for each in self.containers:
             if each["Id"] == given[0]:
                 each["State"] = "exited"  # type: ignore[index]
+
+
+@pytest.mark.parametrize(("code", "error"), [(0, CHILD_KILLED), (1, CHILD_KILLED), (137, "")])
+def test_a_killed_child_is_named_at_the_end(code: int, error: str) -> None:
+    state = {"Status": "exited", "Running": False, "Pid": 0, "ExitCode": code, "OOMKilled": True}
+    inspected = {
+        "Id": "c1",
+        "Image": "i1",
+        "State": state | {"Error": "", "StartedAt": ZERO_TIME, "FinishedAt": ZERO_TIME},
+        "HostConfig": {"NetworkMode": "none"},
+        "NetworkSettings": {"Ports": {}, "Networks": {}},
+        "Config": {},
+    }
+    assert running_of(inspected, TaskId(1), "", None).error == error
 
 
 def test_a_container_of_a_committed_image_is_somebodys_own() -> None:

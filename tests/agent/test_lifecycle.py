@@ -87,6 +87,7 @@ def test_an_end_says_why() -> None:
         "exited with 143 (SIGTERM), because something outside of Orb stopped it",
     )
     assert ending(run, ended(exit_code=0, oom_killed=True), "") == (TaskState.STOPPED, "")
+    assert ending(run, ended(exit_code=0, error="lost one"), "") == (TaskState.STOPPED, "lost one")
     assert ending(run, ended(exit_code=127, error="no such file"), "") == (
         failed,
         "exited with 127: no such file",

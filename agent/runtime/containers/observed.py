@@ -44,6 +44,7 @@ from orb.spec import Healthcheck
 
 log = Logger("docker")
 
+CHILD_KILLED: Final = "a process in it was killed for lack of memory during its run"
 EXACT_MAX: Final = 10
 """Above this number only the first digit of the count is reported: each new text is a new
 report."""
@@ -87,6 +88,7 @@ def running_of(
     ended = state["Status"] in {"exited", "dead"}
     code = int(state["ExitCode"])
     remark = (remark_on_kills(inspected) or remark_on_routed(inspected)) if state["Running"] else ""
+    has_lost_child = ended and state["OOMKilled"] and code != EXIT_KILLED
     return Running(
         task=task,
         container_id=inspected["Id"],
@@ -95,7 +97,7 @@ def running_of(
         exit_code=code if ended else None,
         # A killed child process also sets the flag; the task then ends with another exit code.
         oom_killed=bool(state["OOMKilled"]) and code == 137,
-        error=str(state["Error"]),
+        error=str(state["Error"]) or (CHILD_KILLED if has_lost_child else ""),
         remark=remark,
         started_at=millis_of(state["StartedAt"]),
         finished_at=millis_of(state["FinishedAt"]) if ended else None,
