@@ -1,6 +1,7 @@
-"""Warns of changed volumes and networks where the result differs from what a change suggests.
+"""Warns of changed volumes, networks and grace periods where the result differs from what a change
+suggests.
 
-An engine can change neither of them: a service gets another one, or the former one as it is.
+An engine can change none of them: a service gets another one, or the former one as it is.
 """
 
 from collections.abc import Iterable, Iterator
@@ -12,6 +13,7 @@ from typing import Final
 from controlplane.state import new_folders, outside_data, route_warnings
 from controlplane.state.tables import Release, State
 from orb.container import NetworkSpec
+from orb.data_folders import runs_database
 from orb.spec import AppSpec, VolumeSpec
 
 WARNS_RULES: Final = 3
@@ -29,6 +31,7 @@ def told(state: State, release: Release, earlier: AppSpec | None) -> Iterator[st
         return
     yield from route_warnings.of_aliases(spec, earlier)
     yield from () if release.restores else route_warnings.told(spec, earlier)
+    yield from _of_grace_periods(spec, earlier)
     volumes, networks = {one.name: one for one in earlier.volumes}, _networks(earlier)
     back = f"is the one of release {release.restores} again: data in another one stays there"
     for volume in spec.volumes:
@@ -41,6 +44,18 @@ def told(state: State, release: Release, earlier: AppSpec | None) -> Iterator[st
             yield (
                 f"warning: the network {name} cannot be created on nodes where the former one has "
                 f"{subnet}, so the release may fail. Use another subnet, or delete the app first"
+            )
+
+
+def _of_grace_periods(spec: AppSpec, earlier: AppSpec) -> Iterator[str]:
+    """The release that gives a service with data more time is itself the last to kill it."""
+    before = {one.name: one.task.container.stop_grace_period_ms for one in earlier.services}
+    for one in spec.services:
+        new = one.task.container.stop_grace_period_ms
+        if (one.is_stateful or runs_database(one.task)) and before.get(one.name, new) < new:
+            yield (
+                f"warning: running replicas of {one.name} still stop with their former "
+                "`stop_grace_period`, and are killed after it"
             )
 
 

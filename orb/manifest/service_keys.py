@@ -128,7 +128,8 @@ SERVICE: Final[Table] = table(
     honoured("stdin_open", "keeps the standard input open"),
     honoured(
         "stop_grace_period",
-        "the time between the stop signal and SIGKILL; 10 s, or 30 s with `ports`",
+        "the time between the stop signal and SIGKILL; 10 s, or 30 s with `ports`. A change "
+        "applies to new containers only",
     ),
     honoured("stop_signal", "the stop signal; default: that of the image"),
     honoured("storage_opt", "options of the engine's storage driver"),

@@ -10,7 +10,7 @@ from controlplane.state.commands import Applied, ApplyApp, Entry, UndoRelease
 from orb.container import Ipam, IpamPool, Networking, NetworkSpec
 from orb.ids import AppKey
 from orb.spec import AppSpec, VolumeSpec
-from tests.factories import NOW, a_service_spec, an_app_spec
+from tests.factories import NOW, a_service_spec, a_volume, an_app_spec
 from tests.reconcilers.settling import Toy
 
 OTHER = (
@@ -120,3 +120,17 @@ def test_an_undo_returns_to_the_former_volume(old: Settings, new: Settings) -> N
     assert [line for line in answer.details if line.startswith("warning")] == [
         "warning: the volume data is the one of release 1 again: data in another one stays there"
     ]
+
+
+@pytest.mark.parametrize(
+    ("seconds", "mounts", "count"), [(60, (a_volume(),), 1), (5, (a_volume(),), 0), (60, (), 0)]
+)
+def test_a_longer_grace_period_comes_too_late_for_what_runs(seconds, mounts, count) -> None:
+    old = a_service_spec("db", replicas=1, mounts=mounts)
+    container = replace(old.task.container, stop_grace_period_ms=seconds * 1000)
+    new = replace(old, task=replace(old.task, container=container))
+    said = (
+        "warning: running replicas of db still stop with their former `stop_grace_period`, and are "
+        "killed after it"
+    )
+    assert warnings(an_app_spec(old), an_app_spec(new)) == [said] * count
