@@ -112,8 +112,7 @@ def remove_all(at: str, label: str, *, volumes: bool) -> int:
     with ThreadPoolExecutor(STOPS_AT_ONCE_MAX) as pool:
         for group in (sidecars, [one for one in containers if one not in sidecars]):
             list(pool.map(end, group))
-    for network in _items(_request(at, "GET", f"/networks?filters={chosen}"), "Id"):
-        _request(at, "DELETE", f"/networks/{network}")
+    refusal = _remove_networks(at, chosen)
     if volumes:
         found = _request(at, "GET", f"/volumes?filters={chosen}")
         for volume in (found.get("Volumes") if isinstance(found, dict) else None) or ():
@@ -121,7 +120,21 @@ def remove_all(at: str, label: str, *, volumes: bool) -> int:
             folder = Path((volume.get("Options") or {}).get("device", ""))
             if folder.parent.name == VOLUMES_FOLDER:
                 shutil.rmtree(folder, ignore_errors=True)
+    if refusal is not None:
+        raise refusal
     return len(containers)
+
+
+def _remove_networks(at: str, filters: str) -> Unavailable | None:
+    """Remove all that the engine lets go; it may count an endpoint in an empty one."""
+    refusal = None
+    for network in _items(_request(at, "GET", f"/networks?filters={filters}"), "Id"):
+        try:
+            _request(at, "DELETE", f"/networks/{network}")
+        except Unavailable as error:
+            remedy = "all else is removed; if no container uses it, restart the engine and repeat"
+            refusal = Unavailable(error.message, remedy=remedy)
+    return refusal
 
 
 def _joins_processes(at: str, listed: Mapping[str, Any]) -> bool:

@@ -51,6 +51,10 @@ WORDS: Final[Mapping[str, tuple[str, ...]]] = {
 """Kinds, with the names that other tools use for them."""
 _FILES: Final = ("configs", "secrets")
 
+MAY_KNOW_NOTHING: Final = (
+    "warning: with --stale, a server answers that may be new or has just restarted, and then knows "
+    "nothing yet; see `orbctl status --stale`"
+)
 NEWEST: Final = 50
 _COLOURS: Final = {"failed": "red", "down": "red", "lost": "red", "suspect": "yellow"}
 
@@ -190,7 +194,9 @@ def get(
             raise missing(kind, name, query.environment)
         is_past = bool(at and views) and kind == "services" and output in {"table", "wide"}
         print_views("declared" if is_past else kind, views, output)
-        if not views and not stale:  # the check needs a leader
+        if not views and stale:
+            note(MAY_KNOW_NOTHING)
+        elif not views:  # the check needs a leader
             await warn_of_unknown(client, meant)
 
     scope.run(work)

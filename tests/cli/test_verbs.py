@@ -647,3 +647,8 @@ def test_names_of_several_environments_get_a_warning(orbctl: Orbctl, cluster: Fa
     result = orbctl("ls", "-o", "name")
     warning = "warning: these names are of default, prod: choose one with -e\n"
     assert (result.stdout, result.stderr) == ("shop.web\n" * 2, warning)
+
+
+def test_an_empty_stale_list_may_be_incomplete(orbctl: Orbctl) -> None:
+    assert "may be new or has just restarted" in orbctl("ls", "--stale").stderr
+    assert "may be new" not in orbctl("ls").stderr
