@@ -46,14 +46,20 @@ class EarlierBuilds:
         self._selected = [running.get(one.name) for one in loaded.app.services]
         """The running images of the services that the command changes."""
         self._records = read_records()
-        self._settings: dict[str, list[Mapping[str, str]]] = {}
-        """Those of the manifest, by the name of the image."""
+        self._settings: dict[str, dict[str, Mapping[str, str]]] = {}
+        """Those of the manifest, by the names of the image and the service."""
+        self._builders = {
+            one.name: normal_name(one.task.container.image)
+            for one in loaded.app.services
+            if one.name in loaded.builds
+        }
+        """The images of the services with `build` that the command changes."""
         whole = loaded.all_profiles or loaded.whole or loaded
         self._may_lack_builds = bool(whole.unselected)
         for service in whole.app.services:
             if (build := whole.builds.get(service.name)) is not None:
                 for name in map(normal_name, (service.task.container.image, *build.tags)):
-                    self._settings.setdefault(name, []).append(settings_of(build, whole))
+                    self._settings.setdefault(name, {})[service.name] = settings_of(build, whole)
 
     def checked(
         self, found: Mapping[ImageQuestion, Pin], *, only_look: bool
@@ -79,11 +85,16 @@ class EarlierBuilds:
                     f"last build {one.why}. `apply` needs `--build` or `--from-here`"
                 )
             else:
-                note(
-                    f"warning: {question.image}: using a build that {one.why}; `apply --build` "
-                    f"builds it for {self._purpose.environment}"
-                )
+                how = self._how(question)
+                note(f"warning: {question.image}: using a build that {one.why}; {how}")
         return kept
+
+    def _how(self, question: ImageQuestion) -> str:
+        """How the environment gets a build of its own."""
+        environment = self._purpose.environment
+        if self._may_lack_builds or normal_name(question.image) in self._settings:
+            return f"`apply --build` builds it for {environment}"
+        return f"if {environment} needs another one, give it its own tag or `build`"
 
     def _refusal(self, unfit: Mapping[ImageQuestion, _Foreign]) -> Conflict:
         lines = (f"{each.image}: the last build {one.why}" for each, one in unfit.items())
@@ -101,19 +112,17 @@ class EarlierBuilds:
         name = normal_name(question.image)
         runs = [one for one in self._running.values() if one.name == name]
         others = [one for one in runs if not pin.is_same(one.digest)]
-        is_declared = name in self._settings
-        if not (is_declared or self._may_lack_builds) or (runs and not others):
-            return None
-        if (record := self._record(name, pin.digest)) is None:
+        if (runs and not others) or (record := self._record(name, pin.digest)) is None:
             return None
         is_foreign = record.purpose != self._purpose and others == runs
-        if not is_declared:  # a service of another profile may build it
+        if name not in self._settings:  # another profile or an override file may build it
             is_own = is_foreign and record.purpose.app == self._purpose.app
             return _Foreign(self._named(record), [], None) if is_own else None
         if is_foreign:
-            differences = min(map(record.differences, self._settings[name]), key=len)
+            differences = min(map(record.differences, self._settings[name].values()), key=len)
             usable = (one for one in runs if "@" in one.digest or one.suits(question))
             return _Foreign(self._named(record), differences, next(usable, None))
+        self._warn_of_other_settings(question, pin, record)
         replaced = (one for one in others if one in self._selected)
         newer = [one for one in replaced if not self._record(name, one.digest)]
         if pin.local and newer:
@@ -123,6 +132,20 @@ class EarlierBuilds:
                 "`apply --build` builds the present files"
             )
         return None
+
+    def _warn_of_other_settings(self, question: ImageQuestion, pin: Pin, last: BuildRecord) -> None:
+        """Warn if a service would get a build with other settings than its own. Another service,
+        also of a profile that is not enabled, may build an image of the same name."""
+        name = normal_name(question.image)
+        for service in (one for one, image in self._builders.items() if image == name):
+            has_it = service in self._running and pin.is_same(self._running[service].digest)
+            differing = last.differences(self._settings[name].get(service, last.settings))
+            if differing and not has_it:
+                note(
+                    f"warning: {service} gets a build of {question.image} with other settings "
+                    f"({', '.join(differing)}); `apply --build` builds its own. If another service "
+                    "builds this name too, give each its own `image`"
+                )
 
     def _record(self, name: str, digest: str) -> BuildRecord | None:
         """The record of an image, also by its digest in a registry."""

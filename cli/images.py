@@ -115,10 +115,9 @@ async def _resolved(
     here = _Here(at, loaded, options, built)
     running = await _running(client, environment, loaded.app.name)
     found = await _find(client, environment, loaded, here, running)
-    if (whole := loaded.whole or loaded).builds or whole.unselected:
-        earlier = EarlierBuilds(at, loaded, _purpose(client, environment, loaded), running)
-        doubtful = {each: pin for each, pin in found.items() if not here.is_final(each, pin)}
-        found |= await asyncio.to_thread(earlier.checked, doubtful, only_look=options.only_look)
+    earlier = EarlierBuilds(at, loaded, _purpose(client, environment, loaded), running)
+    doubtful = {each: pin for each, pin in found.items() if not here.is_final(each, pin)}
+    found |= await asyncio.to_thread(earlier.checked, doubtful, only_look=options.only_look)
     for question, pin in found.items():
         if pin.local is not None and not options.only_look:
             await send_image(client, at, question.image, pin.local)
@@ -153,6 +152,8 @@ def _build_and_push(
     work = build.jobs(loaded, everything=options.build)
     built = build.build_all(work, at, given_up, made)
     pushed = build.to_push(loaded, work) if options.push else []
+    if options.build and not work:
+        note("warning: nothing is built: none of the applied services has `build`")
     if options.push and not work:
         note("warning: nothing is pushed: --push pushes only what --build builds")
     build.push_all(pushed, at, given_up)

@@ -403,3 +403,28 @@ def test_a_build_of_a_service_in_another_profile_is_noticed(laptop: Laptop, need
     result = laptop.orbctl("apply", "-d", "-e", "prod", "worker")
     said = uses(STAGING) if needs == "[]" else f"was made for {STAGING}, with other settings"
     assert (result.exit_code, said in result.stderr) == (int(needs != "[]"), True), result.stderr
+
+
+def test_a_build_that_only_an_override_file_declares_is_named(laptop: Laptop) -> None:
+    write(laptop.home, f"image: {IMAGE}", "pull_policy: never")
+    Path("compose.staging.yaml").write_text("services: {web: {build: {context: ., target: dev}}}")
+    built = laptop.build("staging")
+    used = (
+        f"warning: {IMAGE}: using a build that was made for {STAGING}; if prod needs another one, "
+        "give it its own tag or `build`"
+    )
+    nothing = "warning: nothing is built: none of the applied services has `build`"
+    assert laptop.to_prod() == ([built], [used])
+    assert laptop.to_prod("--build") == ([built], [nothing, used])
+
+
+@pytest.mark.parametrize(("role", "count"), [("debug", 1), ("web", 0)])
+def test_the_build_of_another_service_with_that_name_is_named(
+    laptop: Laptop, role: str, count: int
+) -> None:
+    write(laptop.home, f"image: {IMAGE}", "build: {args: {ROLE: web}}")
+    tool = f"{{image: '{IMAGE}', profiles: [debug], build: {{args: {{ROLE: {role}}}}}}}"
+    add_service(laptop.home, f"tool: {tool}")
+    laptop.build("prod", "tool")
+    said = f"warning: web gets a build of {IMAGE} with other settings (args.ROLE); "
+    assert sum(line.startswith(said) for line in laptop.to_prod()[1]) == count
