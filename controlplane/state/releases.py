@@ -32,6 +32,7 @@ from controlplane.state import (
     replicas,
     scaling,
     tasks,
+    unproven,
     untried,
     unused_folders,
 )
@@ -141,6 +142,7 @@ def release(
     signed = certificate_notes.told(state, hosts, certificate_notes.signed_for(state, key))
     notes = (*_chosen(state, key, had), *signed, *scaling.about_replicas(state, made, earlier))
     warnings = (*redeclared.told(state, made, earlier), *failed_steps.notes(state, made))
+    warnings += tuple(unproven.warnings(state, made, earlier))
     return Applied(number=number, details=(*lines, *notes, *warnings, *copies))
 
 
