@@ -49,10 +49,12 @@ def told(state: State, release: Release, earlier: AppSpec | None) -> Iterator[st
 
 def _of_grace_periods(spec: AppSpec, earlier: AppSpec) -> Iterator[str]:
     """The release that gives a service with data more time is itself the last to kill it."""
-    before = {one.name: one.task.container.stop_grace_period_ms for one in earlier.services}
+    before = {one.name: one for one in earlier.services if one.replicas or one.is_global}
     for one in spec.services:
-        new = one.task.container.stop_grace_period_ms
-        if (one.is_stateful or runs_database(one.task)) and before.get(one.name, new) < new:
+        old = before.get(one.name, one).task
+        is_longer = old.container.stop_grace_period_ms < one.task.container.stop_grace_period_ms
+        has_data = one.is_stateful or runs_database(one.task)
+        if is_longer and has_data and old.ports == one.task.ports:  # ports change the default
             yield (
                 f"warning: running replicas of {one.name} still stop with their former "
                 "`stop_grace_period`, and are killed after it"

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from controlplane.state import diffs
-from controlplane.state.restored import good_before
+from controlplane.state.restored import good_before, with_current_secrets
 from controlplane.state.tables import Release, State
 from orb.ids import ServiceKey
 from orb.spec import AppSpec, ServiceSpec
@@ -18,24 +18,29 @@ WARNS_RULES: Final = 3
 
 
 def warnings(state: State, release: Release, earlier: AppSpec | None) -> Iterator[str]:
-    """For the services that the new *release* changes."""
+    """One warning, if the new *release* changes or restarts such a service."""
     good = None if release.restores or state.rules < WARNS_RULES else good_before(state, release)
     if good is None or earlier is None or good.spec == earlier:
         return
-    then, before = diffs.by_name(good.spec), diffs.by_name(earlier)
-    for new in release.spec.services:
-        old, proven = before.get(new.name), then.get(new.name)
-        if old is None or proven is None or any(old.task.runs_as(x.task) for x in (new, proven)):
-            continue
-        if _serves(state, ServiceKey(*release.app, new.name), old):
-            yield (
-                f"warning: a rollback or `undo` takes {new.name} back to release {good.number}, "
-                "not to the version that runs: no release has been done since. To return to that "
-                f"version, run `orbctl undo {release.app.app} {new.name} {release.number - 1}`"
-            )
+    then = diffs.by_name(with_current_secrets(state, good))
+    skipped = [
+        old.name
+        for old in earlier.services
+        if old.name in then and not old.task.runs_as(then[old.name].task)
+        if _serves(state, ServiceKey(*release.app, old.name), old)
+    ]
+    services = (state.services.get(ServiceKey(*release.app, name)) for name in skipped)
+    if any(one is not None and one.revision == release.number for one in services):
+        # Those that the release does not change may return with one that it does.
+        yield (
+            f"warning: a rollback or `undo` can take {', '.join(skipped)} back to release "
+            f"{good.number}, not to what runs now: no release has been done since. To return to "
+            f"that, run `orbctl undo {release.app.app} {' '.join(skipped)} {release.number - 1}`"
+        )
 
 
 def _serves(state: State, key: ServiceKey, spec: ServiceSpec) -> bool:
-    """Whether all tasks of the service are ready, and have that version."""
+    """Whether all tasks of the service have that version, and one is ready."""
     tasks = [t for one in state.replicas_in(key) for t in state.tasks_in(one.key) if t.wanted]
-    return bool(tasks) and all(t.ready and state.spec_of(t).runs_as(spec.task) for t in tasks)
+    is_updated = all(state.spec_of(task).runs_as(spec.task) for task in tasks)
+    return is_updated and any(task.ready for task in tasks)

@@ -134,3 +134,4 @@ def test_a_longer_grace_period_comes_too_late_for_what_runs(seconds, mounts, cou
         "killed after it"
     )
     assert warnings(an_app_spec(old), an_app_spec(new)) == [said] * count
+    assert warnings(an_app_spec(replace(old, replicas=0)), an_app_spec(new)) == []
