@@ -178,6 +178,19 @@ async def test_a_database_without_replicas_is_named_too() -> None:
     assert await ask(cluster, "n1", "hdd") == (False, [LEAVES], "ssd")
 
 
+async def test_a_service_without_replicas_or_data_gets_no_warning() -> None:
+    cluster = on_first_node(WITHOUT_DATA)
+    cluster.apply_app(replace(WITHOUT_DATA, replicas=0))
+    cluster.run(10, 2_000)
+    assert await ask(cluster, "n1", "hdd") == (True, [], "hdd")
+
+
+async def test_a_global_database_stops_and_goes_nowhere() -> None:
+    stops = UNMET[0].replace("shop.logs", "shop.db")
+    cluster = on_first_node(replace(BOUND, mode=Mode.GLOBAL))
+    assert await ask(cluster, "n1", "hdd") == (True, [stops], "hdd")
+
+
 async def test_a_database_with_a_volume_stays_so_nothing_is_held_back() -> None:
     both = a_service_spec("db", replicas=1, mounts=(FOLDER, a_volume()), placement=ON_SSD)
     assert await ask(on_first_node(both), "n1", "hdd") == (True, UNMET[1:], "hdd")

@@ -4,11 +4,15 @@ from dataclasses import replace
 
 import pytest
 
-from controlplane.state.commands import ApplyApp, RestartServices, UndoRelease
-from tests.factories import a_service_spec, an_app_spec
+from controlplane.state.commands import ApplyApp, RestartServices, SetSecret, UndoRelease
+from orb.contents import FileKind
+from orb.lifecycle import TaskState
+from orb.work import Report
+from tests.factories import a_grant, a_service_spec, an_app_spec, an_app_with_files, with_files
 from tests.reconcilers.settling import failed
 from tests.reconcilers.test_steps import CANARY, SHOP, a_toy, web
 
+SECRET = FileKind.SECRET
 APPROVED = replace(CANARY, approve=True)
 SAID = (
     "warning: a rollback or `undo` can take api, worker back to release 2, not to what runs now: "
@@ -49,3 +53,29 @@ def test_it_warns_while_a_canary_of_another_service_is_open(of_web, said):
 def test_a_restart_can_fail_too_but_a_change_of_the_canary_leaves_the_others_out():
     assert do(at_version_2("app:v2"), RestartServices(app=SHOP, services=("api",))) == [SAID]
     assert apply(at_version_2("app:v2"), "app:v3", "api:2", "worker:2") == []
+
+
+@pytest.mark.parametrize(("unready", "said"), [({1}, [SAID]), ({1, 2, 3}, [])])
+def test_a_version_serves_if_one_replica_is_ready(unready, said):
+    toy = at_version_2("app:v2")
+
+    def behaviour(task):
+        is_hit = task.replica.service == "api" and task.replica.number in unready
+        return Report(task=task.id, state=TaskState.RUNNING, ready=False) if is_hit else None
+
+    toy.behaviour = behaviour
+    toy.run(2)
+    assert apply(toy, "app:v2", "api:3", "worker:2") == said
+
+
+def test_a_changed_stored_secret_is_no_version_that_a_rollback_skips():
+    def app(of_web, of_api):
+        api = with_files(a_service_spec("api", image=of_api), a_grant("pass", b"", kind=SECRET))
+        spec = an_app_with_files(api, web(of_web, rollout=APPROVED), external=("pass",))
+        return ApplyApp(environment="default", spec=spec)
+
+    toy = a_toy(web(rollout=APPROVED))
+    old, new = (SetSecret(environment="default", name="pass", content=x) for x in (b"a", b"b"))
+    for command in (old, app("app:v1", "api:1"), app("app:v2", "api:1"), new):
+        do(toy, command)
+    assert do(toy, app("app:v2", "api:2")) == []

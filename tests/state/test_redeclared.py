@@ -9,7 +9,7 @@ from controlplane.state.apply import apply
 from controlplane.state.commands import Applied, ApplyApp, Entry, UndoRelease
 from orb.container import Ipam, IpamPool, Networking, NetworkSpec
 from orb.ids import AppKey
-from orb.spec import AppSpec, VolumeSpec
+from orb.spec import AppSpec, Port, VolumeSpec
 from tests.factories import NOW, a_service_spec, a_volume, an_app_spec
 from tests.reconcilers.settling import Toy
 
@@ -135,3 +135,5 @@ def test_a_longer_grace_period_comes_too_late_for_what_runs(seconds, mounts, cou
     )
     assert warnings(an_app_spec(old), an_app_spec(new)) == [said] * count
     assert warnings(an_app_spec(replace(old, replicas=0)), an_app_spec(new)) == []
+    with_port = replace(new, task=replace(new.task, ports=(Port(target=80),)))
+    assert warnings(an_app_spec(old), an_app_spec(with_port)) == []
