@@ -11,8 +11,10 @@ from controlplane.state.homes import has_local_data
 from controlplane.state.last_tasks import runs_once
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Service, State, Task
-from orb.data_folders import database_folders
+from orb.data_folders import database_folders, runs_database
 from orb.ids import NodeName, ServiceKey
+from orb.lifecycle import Availability, NodeStatus
+from orb.spec import Placement
 
 _NO_COPY: Final = (
     "Orb does not copy the folder: there it stays down without one, and starts empty with an "
@@ -32,7 +34,7 @@ class LabelEffects:
     leaving: tuple[ServiceKey, ...] = ()
     """Databases that would leave their bound folder on the node."""
     coming: tuple[ServiceKey, ...] = ()
-    """Databases that would leave their bound folder on another node, which does not suit them."""
+    """Databases that would leave their bound folder on another node, which cannot keep them."""
 
     @property
     def moves_databases(self) -> bool:
@@ -74,12 +76,12 @@ def effects_of_labels(state: State, command: SetLabels) -> LabelEffects:
     for service in state.services.values():
         placement = service.spec.task.placement
         suited = before.suits(placement, node.name)
-        if suited == after.suits(placement, node.name) or runs_once(service.spec):
+        if suited == after.suits(placement, node.name) or _is_one_time_work(service):
             continue
         tasks = list(_placed(state, service))
         if not suited:
             others = (one for one in tasks if one.node != node.name)
-            misplaced = (x for x in others if x.node and not before.suits(placement, x.node))
+            misplaced = (one for one in others if _looks_for_node(before, placement, one))
             coming.update(key for one in misplaced for key in _databases_with(state, one))
             continue
         for task in (one for one in tasks if one.node == node.name):
@@ -88,6 +90,19 @@ def effects_of_labels(state: State, command: SetLabels) -> LabelEffects:
             leaving.update(_databases_with(state, task))
     groups = (stopped, moving - leaving, leaving, coming)
     return LabelEffects(node.name, *(tuple(sorted(keys)) for keys in groups))
+
+
+def _is_one_time_work(service: Service) -> bool:
+    """A database with `restart: on-failure` and no port only looks like such work."""
+    return runs_once(service.spec) and not runs_database(service.spec.task)
+
+
+def _looks_for_node(nodes: Suitability, placement: Placement, task: Task) -> bool:
+    """Whether its replica moves as soon as another node suits it."""
+    node = nodes.nodes.get(task.node) if task.node else None
+    if node is None or not nodes.suits(placement, node.name):
+        return True
+    return node.status is NodeStatus.DOWN or node.availability is Availability.DRAINING
 
 
 def _placed(state: State, service: Service) -> Iterator[Task]:

@@ -10,7 +10,18 @@ from controlplane.api.status import status
 from controlplane.state.commands import SetLabels
 from orb.clock import SystemClock
 from orb.ids import NodeName
-from orb.spec import Mode, Mount, MountKind, Placement, ServiceSpec, UpdateConfig, UpdateOrder
+from orb.lifecycle import Availability
+from orb.spec import (
+    Mode,
+    Mount,
+    MountKind,
+    Placement,
+    RestartCondition,
+    RestartPolicy,
+    ServiceSpec,
+    UpdateConfig,
+    UpdateOrder,
+)
 from orb.v1 import control_pb2 as pb
 from tests.api.looks import a_look
 from tests.api.test_majorities import Server
@@ -160,6 +171,23 @@ async def test_a_label_of_another_node_can_move_such_a_database_too() -> None:
     assert await ask(cluster, "n2", "ssd") == (False, [COMES], None)
     assert await ask(cluster, "n1", "ssd") == (True, [], "ssd")
     assert await ask(cluster, "n2", "ssd") == (True, [], "ssd")
+
+
+@pytest.mark.parametrize("is_down", [False, True])
+async def test_so_can_one_whose_node_is_drained_or_down(*, is_down: bool) -> None:
+    cluster = on_first_node(BOUND)
+    if is_down:
+        cluster.silent.append("n1")
+    else:
+        cluster.set_availability("n1", Availability.DRAINING)
+    cluster.run(60, 2_000)
+    assert await ask(cluster, "n2", "ssd") == (False, [COMES], None)
+
+
+async def test_a_database_that_only_restarts_after_failures_is_named_too() -> None:
+    policy = RestartPolicy(condition=RestartCondition.ON_FAILURE)
+    cluster = on_first_node(replace(BOUND, restart=policy))
+    assert await ask(cluster, "n1", "hdd") == (False, [LEAVES], "ssd")
 
 
 async def test_a_database_that_has_crashed_is_named_too() -> None:
