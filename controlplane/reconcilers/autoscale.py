@@ -67,7 +67,8 @@ def _is_waking(survey: Survey, service: Service, then_s: float) -> bool:
     place = place_of(survey.state, service, key)
     if place is not None and not place.wanted and is_over(place, survey.now):
         return False  # only the next request starts it again
-    woken = (task for task in survey.state.tasks_in(key) if task.created_at >= choice.at)
+    tasks = survey.state.tasks_in(key)  # a clock that was behind can make a wanted one seem older
+    woken = (task for task in tasks if task.wanted or task.created_at >= choice.at)
     return not any(task.served_since and task.served_since / 1000 <= then_s for task in woken)
 
 

@@ -61,3 +61,12 @@ def test_one_that_is_not_started_again_sleeps_so_that_a_request_can_start_it():
     toy = woken(completes, RestartPolicy(condition=RestartCondition.ON_FAILURE))
     toy.run(100, 5_000)
     assert replicas(toy) == 0
+
+
+def test_it_sleeps_although_the_clock_was_behind_when_its_task_was_created():
+    toy = woken(runs_well)
+    toy.jump(-30)
+    toy.run(2, 1_000)
+    toy.jump(30)
+    toy.run(200, 5_000)
+    assert replicas(toy) == 0
