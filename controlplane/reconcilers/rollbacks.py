@@ -49,7 +49,8 @@ def rollback_for(survey: Survey, release: Release, service: Service, fault: Fail
 def _note_on_secrets(state: State, release: Release, service: Service) -> str:
     """The way out if the service fails with new stored secrets and keeps them; else empty. Only a
     person knows whether their former content has leaked or was revoked."""
-    good, name = last_good(state, release), service.key.service
+    name = service.key.service
+    good = last_good(state, release, name)
     if good is None or release.restores or is_down_with_new_secrets(state, release, name):
         return ""
     now = {one.stored_name: one.digest for one in release.spec.secrets if one.external}

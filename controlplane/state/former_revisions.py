@@ -8,7 +8,7 @@ from dataclasses import replace
 from itertools import islice
 from typing import Final
 
-from controlplane.state import diffs, externals
+from controlplane.state import diffs, externals, served
 from controlplane.state.choices import is_as_declared
 from controlplane.state.failed_rollbacks import has_started, instead_of_bad, spec_before_rollback
 from controlplane.state.new_roles import still_sharing
@@ -199,7 +199,10 @@ def _like_last_done(state: State, service: Service) -> Iterable[int]:
 
 
 def in_last_done(state: State, service: Service) -> ServiceSpec | None:
-    """The service's spec in the last good release before the current one; None if it had none."""
+    """The service's spec in the last good release before the current one, or a later one that has
+    served; None if it had none."""
+    if (later := served.version_before(state, service)) is not None:
+        return later
     app = state.apps.get(service.key.owner)
     good = None if app is None else last_done(state, app.key, app.release)
     specs = () if good is None else good.spec.services
@@ -238,11 +241,11 @@ def _was_removed(state: State, task: Task) -> bool:
 
 
 def has_been_good(state: State, key: ServiceKey, spec: ServiceSpec) -> bool:
-    """Whether a good kept release had the service with the same task spec."""
+    """Whether the service had the same task spec in a kept release that was good for it."""
     return any(
         one.name == key.service and one.task.runs_as(spec.task)
         for release in state.releases.get(key.owner, {}).values()
-        if release.status is ReleaseStatus.DONE
+        if served.is_good_for(state, release, key.service)
         for one in release.spec.services
     )
 

@@ -13,6 +13,7 @@ from controlplane.state import (
     release_tasks,
     replicas,
     scaling,
+    served,
     service_addresses,
 )
 from controlplane.state.drafts import changed
@@ -35,7 +36,6 @@ from controlplane.state.tables import (
 )
 from orb.contents import FileKind
 from orb.ids import ServiceKey
-from orb.lifecycle import ReleaseStatus
 from orb.spec import ServiceSpec, TaskSpec
 from orb.traffic import TLS_AUTO, TLS_OFF
 
@@ -129,7 +129,7 @@ def _restores_good(state: State, made: Release, spec: ServiceSpec) -> bool:
     return any(
         _without_file_names(externals.service_as_stored(state, release, one).task).runs_as(wanted)
         for release in state.releases.get(key.owner, {}).values()
-        if release.status is ReleaseStatus.DONE
+        if served.is_good_for(state, release, key.service)
         for one in release.spec.services
         if one.name == key.service
     )

@@ -97,6 +97,7 @@ def release(
     origin: Origin = DECLARED,
 ) -> Applied:
     """Create a release, which changes all services at once. The caller has made all checks."""
+    unproven.note_served(state, stamp.now, None if origin.automatic else current(state, key))
     old, number, before = state.apps.get(key), _next_number(state, key, spec), current(state, key)
     earlier = None if before is None else before.spec
     restarts = release_tasks.restarted(earlier, spec, origin.restarts, state.rules)

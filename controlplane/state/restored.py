@@ -5,7 +5,7 @@ from dataclasses import replace
 from itertools import pairwise
 from typing import Final
 
-from controlplane.state import counts, diffs, externals, release_tasks, removed_work
+from controlplane.state import counts, diffs, externals, release_tasks, removed_work, served_targets
 from controlplane.state.commands import UndoRelease
 from controlplane.state.former_revisions import data_of, folders_of, is_off, last_done
 from controlplane.state.indexes import DISKS_RULES
@@ -52,7 +52,7 @@ def target(state: State, command: UndoRelease) -> Release | None:
         return kept.get(command.to)
     if now is None or (now.automatic and state.rules < GOES_FURTHER_RULES):
         return None
-    return _before(state, command, now, lambda spec: spec)
+    return _before(state, command, now)
 
 
 def with_current_secrets(state: State, release: Release) -> AppSpec:
@@ -97,9 +97,9 @@ def _is_same(state: State, old: _Version, new: _Version) -> bool:
     return False
 
 
-def _before(state: State, command: UndoRelease, now: Release, part: _Part) -> Release | None:
-    """The release before *now* whose *part* an undo restores."""
-    kept = state.releases[command.app]
+def _before(state: State, command: UndoRelease, now: Release, name: str = "") -> Release | None:
+    """The release before *now* from which an undo restores this service, or else the app."""
+    kept, part = state.releases[command.app], _version_of(name) if name else lambda spec: spec
     others = {
         number: each.status
         for number, each in kept.items()
@@ -113,7 +113,8 @@ def _before(state: State, command: UndoRelease, now: Release, part: _Part) -> Re
     is_undo = now.restores and not now.automatic
     if others and (is_undo or not (good or _was_good(state, kept, now))):
         return kept[max(others)]
-    return kept[max(good)] if good else None
+    served = served_targets.of_undo(state, now, [kept[number] for number in others], name)
+    return served or (kept[max(good)] if good else None)
 
 
 def _is_back_at(state: State, command: UndoRelease, then: Release, now: Release) -> bool:
@@ -172,8 +173,7 @@ def target_of(state: State, command: UndoRelease, now: Release, name: str) -> Re
     """The release to which a service returns that the undo names; None if there is none."""
     if command.to is not None:
         return state.releases[now.app].get(command.to)
-    part = _version_of(name)
-    return _before(state, command, _since(state, now, part), part)
+    return _before(state, command, _since(state, now, _version_of(name)), name)
 
 
 def with_secrets_in_use(

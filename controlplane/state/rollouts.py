@@ -16,6 +16,7 @@ from controlplane.state import (
     objections,
     releases,
     removed_work,
+    served_targets,
     untried,
 )
 from controlplane.state.commands import (
@@ -182,7 +183,8 @@ def roll_back(state: State, stamp: Stamp, command: RollBack) -> Answer:
     is_down = way is None and is_down_with_new_secrets(state, now, command.service)
     why = command.cause
     if way is None:
-        why += "" if is_down else note_on_upgraded(state, last_good(state, now), now)
+        good = last_good(state, now, command.service)
+        why += "" if is_down else note_on_upgraded(state, good, now)
     elif refused:
         why += f"; no way back to {way.good.number}: {refused}"
     else:
@@ -232,16 +234,16 @@ class _WayBack(NamedTuple):
     reason: str
 
 
-def last_good(state: State, now: Release) -> Release | None:
-    """The release to which a failure of *now* returns."""
+def last_good(state: State, now: Release, name: str = "") -> Release | None:
+    """The release to which a failure of the service *name* in *now* returns."""
     was_done = now.status is ReleaseStatus.DONE  # if it was done, its version is at fault
     first = counts.introduced_by(state, now) if was_done else now
-    return good_before(state, first)
+    return served_targets.after_failure(state, first, name) or good_before(state, first)
 
 
 def _way_back(state: State, now: Release, command: RollBack) -> _WayBack | None:
     """The app after the rollback; None without an earlier good release."""
-    good = last_good(state, now)
+    good = last_good(state, now, command.service)
     if good is None or good.spec == now.spec or changed_work.is_all_of(state, good):
         return None
     spec, who = with_later_counts(state, good, now, command.service), ""

@@ -78,6 +78,9 @@ class Release:
     """The work that it has removed after it had completed or failed. Since rules 3."""
     changed_work: tuple[str, ...] = ()
     """The work that had completed when it changed or restarted it. Since rules 3."""
+    served: tuple[str, ...] = ()
+    """If it was replaced before it was done: the services whose new versions had passed their
+    monitoring (controlplane.state.served). Since rules 3."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -23,9 +23,10 @@ def services(web: str, side: str, order: UpdateOrder) -> tuple[ServiceSpec, Serv
     sidecar, update = joining(), UpdateConfig(order=order, monitor_ms=60_000)
     task = replace(sidecar.task, container=replace(sidecar.task.container, image=side))
     needs = Dependency(service="web", condition=Condition.STARTED)
+    monitored = replace(sidecar.update, monitor_ms=60_000)
     return (
         a_service_spec("web", image=web, update=update),
-        replace(sidecar, task=task, depends_on=(needs,)),
+        replace(sidecar, task=task, depends_on=(needs,), update=monitored),
     )
 
 

@@ -40,14 +40,17 @@ def at_version_2(of_web):
     return toy
 
 
-@pytest.mark.parametrize(("of_web", "said"), [("app:v2", [SAID]), ("app:v1", [])])
-def test_it_warns_while_a_canary_of_another_service_is_open(of_web, said):
-    toy = at_version_2(of_web)
-    assert apply(toy, of_web, "bad", "worker:2") == said
-    if said:
-        do(toy, UndoRelease(app=SHOP, services=("api", "worker"), to=3))
+def test_it_warns_if_a_canary_can_fail_the_release_too():
+    toy = at_version_2("app:v2")
+    assert apply(toy, "bad", "api:3", "worker:2") == [SAID]
+    do(toy, UndoRelease(app=SHOP, services=("api", "worker"), to=3))
     tasks = (t for t in toy.state.tasks.values() if t.ready and t.replica.service != "web")
     assert {toy.state.spec_of(task).container.image for task in tasks} == {"api:2", "worker:2"}
+
+
+@pytest.mark.parametrize("of_web", ["app:v1", "app:v2"])
+def test_it_is_silent_if_the_rollback_returns_to_what_runs(of_web):
+    assert apply(at_version_2(of_web), of_web, "bad", "worker:2") == []
 
 
 def test_a_restart_can_fail_too_but_a_change_of_the_canary_leaves_the_others_out():
@@ -65,7 +68,7 @@ def test_a_version_serves_if_one_replica_is_ready(unready, said):
 
     toy.behaviour = behaviour
     toy.run(2)
-    assert apply(toy, "app:v2", "api:3", "worker:2") == said
+    assert apply(toy, "app:v3", "api:3", "worker:2") == said
 
 
 def test_a_changed_stored_secret_is_no_version_that_a_rollback_skips():
@@ -78,4 +81,4 @@ def test_a_changed_stored_secret_is_no_version_that_a_rollback_skips():
     old, new = (SetSecret(environment="default", name="pass", content=x) for x in (b"a", b"b"))
     for command in (old, app("app:v1", "api:1"), app("app:v2", "api:1"), new):
         do(toy, command)
-    assert do(toy, app("app:v2", "api:2")) == []
+    assert do(toy, app("app:v3", "api:2")) == []

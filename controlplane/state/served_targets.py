@@ -1,0 +1,90 @@
+"""The target of a rollback or undo that would otherwise skip a version that has served
+(controlplane.state.served)."""
+
+from collections.abc import Iterable
+from dataclasses import replace
+
+from controlplane.state import counts
+from controlplane.state.diffs import by_name
+from controlplane.state.former_revisions import data_of, last_done
+from controlplane.state.served import differ, version_in, was_rolled_back, with_served
+from controlplane.state.tables import Release, State
+from controlplane.state.undone_services import beside_others, in_circle_with
+from orb.combined_specs import with_services
+from orb.spec import AppSpec
+
+
+def source_of(state: State, now: Release, name: str) -> Release | None:
+    """The last unfinished release in which the service had another good version than *now*, or was
+    absent as in the last done one. None if there is none."""
+    good, mine = last_done(state, now.app, now.number), version_in(now, name)
+    if good is None:
+        return None
+    for release in with_served(state, now.app, now.number):
+        is_other = differ(version_in(release, name), mine)
+        if is_other and _is_good(good, release, name) and not was_rolled_back(state, release, name):
+            return release
+    return None
+
+
+def after_failure(state: State, now: Release, name: str) -> Release | None:
+    """The target if this service fails in *now*; None if that is the last done release."""
+    return _with_good_versions(state, source_of(state, now, name), now) if name else None
+
+
+def of_undo(state: State, now: Release, others: Iterable[Release], name: str) -> Release | None:
+    """The target of an undo of this service, or else of the app; None if that is a done release.
+    *others* are the earlier releases that differ from *now* and have not failed."""
+    good, allowed = last_done(state, now.app, now.number), {one.number: one for one in others}
+    if good is None or max(allowed, default=0) <= good.number:
+        return None
+    if name:
+        found = source_of(state, now, name)
+    else:
+        found = _of_app(state, now, good, allowed[max(allowed)])
+    return found if found is not None and found.number in allowed else None
+
+
+def _of_app(state: State, now: Release, good: Release, last: Release) -> Release | None:
+    """The target for what has changed since the *last* release that differs from *now*."""
+    changed = _changed(last.spec, now.spec)
+    if last.served and not changed:
+        is_good = any(_is_good(good, last, name) for name in counts.changes(last.spec, now.spec))
+        return last if is_good else None
+    sources = (source_of(state, now, name) for name in changed)
+    newest = max(filter(None, sources), key=lambda one: one.number, default=None)
+    return _with_good_versions(state, newest, now)
+
+
+def _is_good(good: Release, release: Release, name: str) -> bool:
+    return name in release.served or not differ(version_in(good, name), version_in(release, name))
+
+
+def _changed(old: AppSpec, new: AppSpec) -> list[str]:
+    before, after = by_name(old), by_name(new)
+    return [name for name in {**before, **after} if differ(before.get(name), after.get(name))]
+
+
+def _with_good_versions(state: State, then: Release | None, now: Release) -> Release | None:
+    """The release *then*, in which the services that had not served and have changed since have
+    their last good versions: a replaced canary may have been bad. None if these cannot be combined
+    with the others."""
+    good = last_done(state, now.app, now.number)
+    if then is None or good is None:
+        return None
+    doubted = [name for name in _changed(then.spec, now.spec) if not _is_good(good, then, name)]
+    has_removed = not by_name(good.spec).keys() <= by_name(then.spec).keys()
+    if doubted and (has_removed or _have_data((good, then, now), doubted)):
+        return None  # they may have taken the place or the data of another version
+    spec = then.spec
+    for name in doubted:
+        source = (source_of(state, then, name) or good).spec
+        if in_circle_with(spec, source, [name]):
+            return None
+        spec = with_services(spec, beside_others(spec, source, [name]), [name])
+    return replace(then, spec=spec)
+
+
+def _have_data(releases: Iterable[Release], names: Iterable[str]) -> bool:
+    versions = (version_in(release, name) for release in releases for name in names)
+    return any(one is not None and (one.is_stateful or data_of(one.task)) for one in versions)

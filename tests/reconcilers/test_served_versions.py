@@ -1,0 +1,170 @@
+"""Rollbacks and undos return to versions that have served in releases that were never done."""
+
+import random
+from dataclasses import replace
+
+import pytest
+
+from controlplane.state.commands import UndoRelease
+from orb.lifecycle import TaskState
+from orb.spec import Condition, Dependency, FailureAction, Mode, UpdateConfig, UpdateOrder
+from orb.traffic import RolloutSpec
+from orb.work import Report
+from tests.factories import a_service_spec
+from tests.reconcilers.settling import failed
+from tests.reconcilers.test_steps import CANARY, SHOP, S, a_toy, web
+
+APPROVED = replace(CANARY, approve=True)
+
+
+class Shop:
+    """web has steps that need an approval; api and worker have none."""
+
+    def __init__(self, **api):
+        self.toy, self.api, self.broken = a_toy(web(rollout=APPROVED)), api, {"bad"}
+        self.toy.behaviour = self.behaviour
+        self.images = {"web": "app:v1", "api": "api:1", "worker": "worker:1"}
+        self.apply()
+
+    def behaviour(self, task):
+        image = self.toy.state.spec_of(task).container.image
+        return failed(task) if image in self.broken else None
+
+    def spec(self, name, image):
+        if name == "web":
+            return web(image, rollout=APPROVED)
+        return replace(a_service_spec(name, image=image), **(self.api if name == "api" else {}))
+
+    def apply(self, *more, seconds=120, **images):
+        self.images |= images
+        specs = (self.spec(name, image) for name, image in self.images.items() if image)
+        self.toy.apply_app(*specs, *more)
+        self.toy.run(seconds, 2_000)
+        return self
+
+    def do(self, command):
+        self.toy.do(command)
+        self.toy.run(120, 2_000)
+
+    def undo(self, *services):
+        self.do(UndoRelease(app=SHOP, services=services))
+
+    def running(self):
+        state = self.toy.state
+        return {state.spec_of(t).container.image for t in state.tasks.values() if t.ready}
+
+
+def beside_a_canary(**api):
+    return Shop(**api).apply(web="app:v2", api="api:2", worker="worker:2")
+
+
+BEFORE = {"app:v1", "app:v2", "api:2", "worker:2"}
+FIRST = {"app:v1", "api:1", "worker:1"}
+
+
+@pytest.mark.parametrize(
+    "change", [{"api": "bad"}, {"api": "bad", "worker": "worker:3"}, {"api": "api:3", "new": "bad"}]
+)
+def test_a_rollback_returns_to_what_ran_and_leaves_the_canary_open(change):
+    shop = beside_a_canary().apply(**change)
+    assert shop.running() - {"bad"} == BEFORE
+    assert shop.toy.state.releases[SHOP][5].restores == 3
+
+
+def test_a_canary_that_the_failed_release_has_replaced_does_not_return():
+    shop = beside_a_canary().apply(web="app:v3", api="bad")
+    assert shop.running() == {"app:v1", "api:2", "worker:2"}
+    assert shop.toy.release() == (5, S.DONE, "")
+
+
+def test_a_failing_canary_still_takes_its_whole_release_back():
+    shop = beside_a_canary()
+    shop.broken.add("app:v2")
+    shop.toy.run(200, 2_000)
+    assert shop.running() == FIRST
+
+
+def test_a_version_that_was_replaced_within_its_monitoring_does_not_return():
+    shop = Shop().apply(web="app:v2", api="api:2", seconds=4).apply(api="bad")
+    assert shop.running() == FIRST
+
+
+def test_it_goes_further_back_if_the_served_version_fails_too():
+    shop = beside_a_canary().apply(api="api:3")
+    shop.broken.add("api:3")
+    shop.toy.run(200, 2_000)
+    assert shop.running() == BEFORE
+    shop.broken.add("api:2")
+    shop.toy.run(400, 2_000)
+    assert (shop.running(), shop.toy.release()) == (FIRST, (6, S.DONE, ""))
+
+
+def test_a_paused_update_that_stops_first_serves_with_the_last_version():
+    update = UpdateConfig(order=UpdateOrder.STOP_FIRST, failure_action=FailureAction.PAUSE)
+    shop = beside_a_canary(update=update).apply(api="bad")
+    assert (shop.running(), shop.toy.release()[1]) == (BEFORE, S.PAUSED)
+
+
+def test_a_service_that_has_passed_its_steps_keeps_that_version_beside_its_next_canary():
+    shop = beside_a_canary(rollout=RolloutSpec(steps=(20, 100), bake_ms=20_000))
+    assert shop.running() == BEFORE
+    assert shop.apply(api="api:3", seconds=14).running() == BEFORE | {"api:3"}
+    shop.undo()
+    assert shop.running() == BEFORE
+
+
+@pytest.mark.parametrize("services", [(), ("api",)])
+def test_an_undo_reverts_only_the_last_change(services):
+    shop = beside_a_canary().apply(api="api:3")
+    shop.undo(*services)
+    assert shop.running() == BEFORE
+    shop.undo(*services)
+    assert shop.running() == BEFORE - {"api:2"} | {"api:3"}
+
+
+def test_an_undo_after_a_scale_reverts_only_that():
+    shop = beside_a_canary()
+    shop.api = {"replicas": 4}
+    shop.apply().undo()
+    assert shop.running() == BEFORE
+    assert shop.toy.state.releases[SHOP][5].spec == shop.toy.state.releases[SHOP][3].spec
+
+
+def test_an_undo_of_a_changed_canary_returns_to_the_done_release():
+    shop = beside_a_canary().apply(web="app:v3")
+    shop.undo()
+    assert shop.running() == FIRST
+
+
+def test_a_long_job_keeps_running_and_its_migration_counts_as_served():
+    def jobs(number):
+        migrate = a_service_spec(
+            "migrate", image=f"m:{number}", replicas=1, mode=Mode.REPLICATED_JOB
+        )
+        return migrate, a_service_spec("export", image="long", replicas=1, mode=Mode.REPLICATED_JOB)
+
+    shop = Shop(depends_on=(Dependency(service="migrate", condition=Condition.COMPLETED),))
+    done = Report(task=0, state=TaskState.STOPPED, exit_code=0)
+    shop.toy.behaviour = lambda task: (
+        replace(done, task=task.id) if task.replica.service == "migrate" else shop.behaviour(task)
+    )
+    shop.apply(*jobs(2), api="api:2").apply(*jobs(3), api="bad")
+    assert shop.running() == {"app:v1", "api:2", "worker:1", "long"}
+    assert shop.toy.state.releases[SHOP][5].spec == shop.toy.state.releases[SHOP][3].spec
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_bad_releases_beside_a_canary_never_skip_a_version(seed):
+    chance, shop = random.Random(seed), beside_a_canary()
+    for number in range(3, 9):
+        before, images = shop.running(), dict(shop.images)
+        names = chance.sample(["api", "worker", "mail"], chance.randint(1, 3))
+        change = {name: f"{name}:{number}" for name in names}
+        kind = chance.choice(["good", "bad", "undone"])
+        shop.apply(**change | ({names[0]: "bad"} if kind == "bad" else {}))
+        if kind == "undone":
+            shop.undo()
+        if kind != "good":
+            shop.images = images
+            assert {*images.values()} <= shop.running()
+            assert shop.running() - before <= {change.get("mail")}
