@@ -34,7 +34,7 @@ MESSAGE_BYTES: Final = 1024 * 1024
 LINES_MAX: Final = 10_000
 """A message is also sent once it has this many lines."""
 FIND_AGAIN_S: Final = (2.0, 60.0)
-"""The first wait before the file of a task is looked up again; it grows."""
+"""The first wait before the file of a task is looked up again; it grows after errors."""
 TOLD_MAX: Final = 100
 """Distinct errors that are logged within TOLD_FOR_S; further ones are not."""
 TOLD_FOR_S: Final = 86_400.0
@@ -120,13 +120,16 @@ class Forwarding:
             for task in tasks
             if task not in self._sources and self._find_at.get(task, (now, 0))[0] <= now
         ]
-        for task in wanted:
-            _, wait = self._find_at.get(task, (now, FIND_AGAIN_S[0]))
-            self._find_at[task] = (now + wait, min(2 * wait, FIND_AGAIN_S[1]))
         try:
             files, others = await self._runtime.log_files(wanted) if wanted else ((), ())
         except RuntimeFailure as failure:
             files, others = (), [str(failure)]
+        found = {file.task for file in files}
+        for task in wanted:
+            _, wait = self._find_at.get(task, (now, FIND_AGAIN_S[0]))
+            is_starting = not others and task not in found  # it may run only briefly
+            wait = FIND_AGAIN_S[0] if is_starting else wait
+            self._find_at[task] = (now + wait, min(2 * wait, FIND_AGAIN_S[1]))
         for why in others:
             self._tell_once("the output of some tasks is not sent", why)
         for file in files:

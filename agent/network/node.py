@@ -221,13 +221,13 @@ class NodeNetwork:
         return self._waiting.take()
 
     def variables(self, app: AppKey) -> Mapping[str, str]:
-        """Environment variables with the addresses of an app's services, for tasks without DNS."""
-        reach = self._parts.services.reach
-        if self._table is None or not reach:
+        """Environment variables with the addresses of an app's services, for tasks without DNS.
+        A task keeps them, so they include those that the proxy has yet to open."""
+        if self._table is None or not (reach := self._parts.services.reach):
             return {}
         here = {place for frontend in self._layout.frontends for place in frontend.binds}
         here |= self._ways.keys() - self._silent.keys()
-        is_sure = reach != LOOPBACK_NETWORK
+        is_sure = reach != LOOPBACK_NETWORK or not self._basis or self._basis[0] is not self._table
         return variables(self._table, reach, app, lambda place: is_sure or place in here)
 
     async def _keep(self) -> None:

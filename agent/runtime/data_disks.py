@@ -114,11 +114,24 @@ class DataDisks:
     def check_volume(self, path: Path, engine: Path) -> None:
         """Remember the disk of a volume's folder. Raises RuntimeFailure if it is not mounted. That
         of the folder *engine* does not count: an engine may mount its folder on itself."""
-        if self._folder is None:
-            return
-        ignored = (engine, *engine.parents)
-        if why := self._look(self._folder, str(path), ignored, is_awaited=True):
+        if why := self._look_below(path, engine):
             raise RuntimeFailure(why, temporary=True)
+
+    async def check_volumes(self, paths: Sequence[Path], data: Path) -> None:
+        """`check_volume` for the folders of processes, which are below *data*."""
+        for path in paths:
+            look = partial(self._look_below, path, data)
+            try:
+                why = await self._lookups.result(path, look)
+            except TimeoutError:
+                why = f"{path} does not answer: check its file server or disk"
+            if why:
+                raise RuntimeFailure(why, temporary=True)
+
+    def _look_below(self, path: Path, above: Path) -> str:
+        if self._folder is None:
+            return ""
+        return self._look(self._folder, str(path), (above, *above.parents), is_awaited=True)
 
     def _look(
         self, folder: Path, path: str, ignored: Sequence[Path] = (), *, is_awaited: bool

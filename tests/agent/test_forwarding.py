@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import grpc
 import pytest
@@ -637,3 +638,18 @@ def test_how_far_a_task_was_sent_is_not_forgotten_while_its_file_is_not_shown(
 
     forwarded(tmp_path, collector, engine_is_back)
     assert collector.lines == {"db": ["b"], "web": ["new"]}
+
+
+@pytest.mark.parametrize(("errors", "looks"), [([], 30), (["its driver keeps no files"], 5)])
+def test_a_task_that_waits_for_its_start_is_looked_for_often(tmp_path, errors, looks):
+    runtime = Files(tmp_path)
+    runtime.log_files = AsyncMock(return_value=([], errors))
+
+    async def minute():
+        sending = Forwarding(Kept(), runtime, NodeName("n1"), tmp_path, LoopClock())
+        for _ in range(60):
+            await sending._find(TASKS)
+            await asyncio.sleep(1)
+
+    run(minute())
+    assert runtime.log_files.await_count == looks

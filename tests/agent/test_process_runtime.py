@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from pathlib import Path
 from random import Random
+from urllib.parse import quote
 
 import pytest
 
@@ -947,12 +948,34 @@ def test_a_command_beside_a_task_ends_with_it(
     with_runtime(tmp_path, story)
 
 
-def test_what_a_command_beside_a_task_has_left_is_ended_by_the_next_agent(tmp_path: Path) -> None:
+def test_a_process_waits_for_the_disk_of_its_volume(tmp_path):
+    folder = tmp_path / "processes" / "volumes" / "default.shop.data"
+    folder.mkdir(parents=True)
+    note = tmp_path / "disks" / quote(str(folder), safe="")
+    note.parent.mkdir()
+    note.touch()
+    task = shell("true", mounts=(Mount(kind=MountKind.VOLUME, source="data", target="/data"),))
+
+    async def story(runtime):
+        with pytest.raises(RuntimeFailure, match="which is not mounted") as raised:
+            await runtime.prepare(task)
+        assert raised.value.temporary
+        note.unlink()
+        await runtime.prepare(task)
+
+    places = Places(tmp_path / "configs", None, tmp_path / "volumes.json")
+    with_runtime(tmp_path / "processes", story, places)
+
+
+@pytest.mark.parametrize("has_groups", [True, False])
+def test_what_a_command_beside_a_task_has_left_is_ended_by_the_next_agent(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, has_groups: bool
+) -> None:
+    if not has_groups:
+        monkeypatch.setattr(Cgroups, "make", lambda *_: ())
+
     async def story(runtime: ProcessRuntime) -> None:
         await runtime.start(running("sleep", "300"))
-        plan = Folder(tmp_path / "tasks" / "1").plan()
-        if plan is None or not plan.cgroups:
-            pytest.skip("this user may not create control groups")
         line = ("CMD-SHELL", "sleep 300 >/dev/null 2>&1 & echo $!")
         _, strayed = await runtime.probe(TASK, line, Millis(30_000))
         await runtime.stop(TASK, "SIGTERM", Millis(5_000))

@@ -149,6 +149,13 @@ def check(assignment: Assignment, place: Place) -> None:
         )
 
 
+def volume_folders(assignment: Assignment, place: Place) -> list[Path]:
+    """The folders of a task that outlive it, apart from bound ones."""
+    mounts = assignment.spec.container.mounts
+    kept = (one for one in mounts if one.kind is MountKind.VOLUME or _is_kept(one))
+    return [_mount_path(assignment, one, place) for one in kept]
+
+
 def _is_provided(mount: Mount) -> bool:
     """Whether it is a volume with data from elsewhere, which an empty folder must not replace."""
     volume = mount.volume if mount.kind is MountKind.VOLUME else None

@@ -27,6 +27,7 @@ from agent.runtime.base import (
 )
 from agent.runtime.cgroups import Cgroups
 from agent.runtime.connections import has_connections, why_unconnected
+from agent.runtime.data_disks import NOTES, DataDisks
 from agent.runtime.names import NO_ADDRESSES, Addresses
 from agent.runtime.placeholders import with_placeholders
 from agent.runtime.probe_answers import cause_in
@@ -78,14 +79,16 @@ class ProcessRuntime:
         self._watched: dict[TaskId, int] = {}
         self._ended: dict[TaskId, Running] = {}
         """Ended tasks, which never change and are read once."""
-        self._entered: set[TaskId] = set()
-        """Tasks beside which commands have run, which their supervisors do not know."""
         self._plans = {
             folder.task: plan
             for folder in folders(self._place.data / "tasks")
             if (plan := folder.plan()) is not None
         }
         """The plan of each task, until it is removed."""
+        self._entered = set(self._plans)
+        """Tasks beside which commands may have run, which their supervisors do not know."""
+        book = None if places is None else places.volumes
+        self._disks = DataDisks(book and book.absolute().with_name(NOTES))
 
     @property
     def trouble(self) -> str:
@@ -102,7 +105,9 @@ class ProcessRuntime:
     async def prepare(self, assignment: Assignment) -> None:
         """Check whether the task can run here. Raises RuntimeFailure."""
         await self._try_mounts(assignment)
-        process_plan.check(with_placeholders(assignment, self._node), self._place)
+        made, place = with_placeholders(assignment, self._node), self._place
+        await self._disks.check_volumes(process_plan.volume_folders(made, place), place.data.parent)
+        process_plan.check(made, place)
 
     async def fillers(self, _: Assignment, /) -> Sequence[Filler]:
         """None: processes have no images."""

@@ -216,6 +216,22 @@ def test_the_port_of_a_server_stays_free_while_it_does_not_run() -> None:
     with_bench(story)
 
 
+def test_a_process_gets_addresses_that_the_proxy_has_yet_to_open() -> None:
+    async def story(bench: Bench) -> None:
+        bench.services.network = bench.services.reach = "127.210.0.0/16"
+        bench.proxy.taken = {Place("127.210.0.2", 80): "it is taken on this machine"}
+        bench.network.take(a_message(7, a_route("web")))
+        assert bench.network.variables(WEB.owner) == {
+            "ORB_SERVICE_WEB_HOST": "127.210.0.2",
+            "ORB_SERVICE_WEB_PORT": "80",
+            "ORB_SERVICE_WEB_PORT_80": "80",
+        }
+        await asyncio.sleep(0.01)
+        assert bench.network.variables(WEB.owner) == {}
+
+    with_bench(story)
+
+
 def test_a_port_that_is_taken_is_told_and_tried_again() -> None:
     async def story(bench: Bench) -> None:
         bench.proxy.taken = {Place(ANYWHERE, 8080): "it is taken on this machine"}
