@@ -47,6 +47,15 @@ def test_a_bad_argument_is_invalid_input(
         asyncio.run(work())
 
 
+def test_a_closed_client_says_so(client):
+    async def work():
+        await client.close()
+        await client.delete("default", "shop")
+
+    with pytest.raises(InvalidInput, match="this client is closed"):
+        asyncio.run(work())
+
+
 def test_a_cancelled_change_prints_nothing(
     client: Client, capsys: pytest.CaptureFixture[str]
 ) -> None:
