@@ -13,6 +13,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Final
 
+from controlplane.dispatcher.needed_room import NeededRoom
 from controlplane.dispatcher.routes import Routes
 from controlplane.state.indexes import served_by
 from controlplane.state.tables import Node, State, Task
@@ -26,12 +27,10 @@ ACKNOWLEDGE_MS_MAX: Final = Millis(10_000)
 REQUESTS_MS_MAX: Final = Millis(600_000)
 """How long requests in progress may take, such as downloads and WebSockets, if the next revision
 already serves. Connections of other protocols may never end: they get only the grace period, as do
-requests while a new task waits for room."""
+requests while another task waits for the room, or a dependency for its own stop."""
 ALONE_MS_MAX: Final = Millis(2_000)
 """How long connections of other protocols may last if no other task of the service takes new ones.
 Those of a pool do not end by themselves, and all other clients would wait for them too."""
-ROOM_MS: Final = Millis(5_000)
-"""If a task of the same service has found no node for this long, it needs the room."""
 CHANGES_MAX: Final = 1_000
 """Versions whose time is remembered; a proxy that is further behind is late since the oldest."""
 
@@ -82,8 +81,7 @@ class Handover:
         """Proxies get so many times as long: an overloaded leader sends and reads late."""
         self._state, self._routes = state, routes
         self._released: dict[TaskId, None] = {}
-        self._unplaced: dict[ServiceKey, dict[TaskId, Millis]] = {}
-        """Since when tasks of services with long requests have waited for a node."""
+        self._room = NeededRoom(state)
         self._served: dict[ServiceKey, bool] = {}
         """The answers of `_is_served` during one call of `release`."""
         self._versions: list[int] = []
@@ -160,13 +158,13 @@ class Handover:
     def release(self, now: Millis) -> list[Task]:
         """The tasks that may be told to stop now."""
         if not self.leaving:
-            self._unplaced.clear()
             return []
         free = self._forget()
         waited_for = [proxy.seen for proxy in self._waited_for(now)]
         oldest = min((seen.version for seen in waited_for), default=None)
         settled = _Settled(waited_for)
         self._served.clear()
+        self._room.look_again()
         for task_id, leaving in list(self.leaving.items()):
             if task_id in self._routes.order.waiting:  # a dependent has begun to stop since
                 del self.leaving[task_id]  # it is back in the routes, and will leave them anew
@@ -191,7 +189,7 @@ class Handover:
             return min(leaving.grace_ms, ALONE_MS_MAX)
         is_own = task.id == held  # a sidecar may serve nothing, and must not delay its release long
         may_last = is_own and task.id in settled.requests and _is_replaced(self._state, task)
-        if not may_last or self._lacks_room(task.replica.owner, now):
+        if not may_last or held in self._routes.order.awaited or self._room.is_held_by(task, now):
             return leaving.grace_ms
         return max(leaving.grace_ms, REQUESTS_MS_MAX)
 
@@ -203,14 +201,6 @@ class Handover:
             tasks = (task for replica in replicas for task in self._state.tasks_in(replica))
             self._served[service] = any(map(served_by, tasks))
         return self._served[service]
-
-    def _lacks_room(self, service: ServiceKey, now: Millis) -> bool:
-        """Whether a task of the service has waited for a node for ROOM_MS."""
-        tasks = self._state.tasks
-        waiting = [each for each in self._state.unplaced if tasks[each].replica.owner == service]
-        known = self._unplaced.get(service, {})
-        self._unplaced[service] = {each: known.get(each, now) for each in waiting}
-        return any(now - since >= ROOM_MS for since in self._unplaced[service].values())
 
     def waits_for(self, node: NodeName, now: Millis) -> bool:
         """Whether tasks are delayed because of the node's proxy."""

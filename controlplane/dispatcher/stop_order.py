@@ -32,6 +32,8 @@ class StopOrder:
     def __init__(self, state: State) -> None:
         self.waiting: dict[TaskId, None] = {}
         """Tasks that are to stop but still serve their dependents."""
+        self.awaited: set[TaskId] = set()
+        """The tasks for which those have waited at the last `expire`."""
         self._state = state
         self._needs: dict[AppKey, dict[str, frozenset[str]]] = {}
         """The dependencies of each service, by app, including removed ones while their tasks
@@ -123,12 +125,14 @@ class StopOrder:
         `release` then frees them. *is_held* tells whether a task has not been told to stop yet."""
         late: list[Task] = []
         unready, self._unready = self._unready, {}
+        self.awaited.clear()
         stopping = cache(self._stopping_of)
         for task_id in self.waiting:
             task = self._state.tasks.get(task_id)
             if task is None or task_id in self._expired:
                 continue
             others = list(self._awaited(task, stopping))
+            self.awaited.update(other.id for other in others)
             for other in others:
                 if other.id not in self.waiting and not is_held(other.id):
                     self._begun.setdefault(other.id, now)

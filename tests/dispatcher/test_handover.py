@@ -14,7 +14,9 @@ from controlplane.dispatcher.routes import Routes
 from controlplane.state.tables import State, Task
 from orb.ids import Millis, NodeName, TaskId
 from orb.lifecycle import Desired, NodeStatus, TaskState
+from orb.resources import Resources
 from orb.routes import Seen
+from orb.spec import Dependency, Placement
 from tests.dispatcher.traffic_scene import a_scene, fall_silent, move, serving
 from tests.factories import NOW
 
@@ -407,6 +409,44 @@ def test_a_download_has_the_grace_period_if_nobody_takes_its_place_or_its_room_i
     waiting = replace(serving(4), node=None, state=TaskState.NEW, ready=False, ports=())
     scene = replaced(waiting)
     download(scene)
+    assert (scene.released(), scene.released(GRACE_MS)) == ([], [1])
+
+
+@pytest.mark.parametrize(
+    ("share", "home", "constraints", "released"),
+    [
+        (0.3, None, (), [1]),
+        (0.3, "n1", (), [1]),
+        (0.3, "n2", (), []),
+        (0.3, None, ("node.labels.gpu==1",), []),
+        (0.1, None, (), []),
+        (0.7, None, (), []),
+    ],
+)
+def test_a_download_has_the_grace_period_if_another_service_lacks_only_its_room(
+    share, home, constraints, released
+) -> None:
+    waiting = replace(serving(4, service="db"), node=None, state=TaskState.NEW, ready=False)
+    scene = replaced(waiting)
+    state = scene.state
+    whole = state.nodes["n1"].facts.capacity.memory_bytes
+    for key, spec in state.specs.items():
+        needs = Resources(memory_bytes=int(whole * (share if key[0].service == "db" else 0.4)))
+        placement = Placement(constraints=constraints)
+        state.specs[key] = replace(spec, reservations=needs, placement=placement)
+    state.reserved["n1"] = Resources(memory_bytes=2 * int(whole * 0.4))
+    state.replicas[waiting.replica] = replace(state.replicas[waiting.replica], home=home)
+    download(scene)
+    assert (scene.released(), scene.released(GRACE_MS)) == ([], released)
+
+
+def test_a_download_has_the_grace_period_if_a_database_waits_for_its_end() -> None:
+    scene = replaced(serving(4, service="db"))
+    order, web = scene.routes.order, scene.state.services[serving(1).replica.owner]
+    order.learn(replace(web, spec=replace(web.spec, depends_on=(Dependency(service="db"),))))
+    assert order.holds(move(scene.state, 4, desired=Desired.STOP))
+    download(scene)
+    assert order.expire(scene.now, scene.handover.is_held) == []
     assert (scene.released(), scene.released(GRACE_MS)) == ([], [1])
 
 
