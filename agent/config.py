@@ -109,8 +109,8 @@ class AgentConfig:
     )
     address: str = option(
         TEXT,
-        "the host name or IP address at which other machines reach this one; default: the "
-        "address that it uses to reach the first server",
+        "the host name or IP address at which other machines reach this one; default, also "
+        "for 0.0.0.0: the address that it uses to reach the first server",
         default="",
     )
     proxy: ProxyKind = option(

@@ -31,7 +31,7 @@ from agent.log_forwarding import Tasks, forward_to
 from agent.metrics.gauge import KernelGauge
 from agent.metrics.node import NodeReader
 from agent.metrics.tasks import TaskReader
-from agent.network.addresses import ip_of, own_address, sending_addresses
+from agent.network.addresses import announced_address, ip_of, sending_addresses
 from agent.network.setup import Made, leave
 from agent.pid_sidecars import stop_listed
 from agent.previous_runtime import previous_runtime, remember
@@ -187,7 +187,7 @@ async def _serve(config: AgentConfig) -> Collection[str]:
     clock = SystemClock()
     manager = ServiceManager(os.environ)
     _stop_on_signals(manager)
-    address = config.address or _own_address(config)
+    address = announced_address(config.address, config.servers)
     ip, reporter, kept = ip_of(address), Reporter(), KeptAddress(config.data)
     find, lost = partial(_own_ip, config), lost_addresses()
     is_engine_here = config.docker_host.startswith("unix:")
@@ -309,12 +309,7 @@ def _forward(
 
 def _own_ip(config: AgentConfig) -> str:
     """The address to which ports of tasks are bound. Raises NotFound."""
-    return ip_of(config.address or _own_address(config))
-
-
-def _own_address(config: AgentConfig) -> str:
-    """The address from which this machine reaches the servers. Raises NotFound."""
-    return own_address(config.servers)
+    return ip_of(announced_address(config.address, config.servers))
 
 
 def _stop_on_signals(manager: ServiceManager) -> None:

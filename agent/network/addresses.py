@@ -272,6 +272,12 @@ def own_address(servers: Sequence[Address]) -> str:
     return outward(found, [server.host for server in servers])
 
 
+def announced_address(configured: str, servers: Sequence[Address]) -> str:
+    """The *configured* address, else `own_address`. People write `0.0.0.0` for "any", but other
+    machines would call themselves there. Raises NotFound."""
+    return own_address(servers) if configured in {"", _ALL[0]} else configured
+
+
 def has_route(address: str) -> bool:
     """Whether this machine has a route to the IP address; also if it cannot tell."""
     family = socket.AF_INET6 if ":" in address else socket.AF_INET

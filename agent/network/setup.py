@@ -19,11 +19,11 @@ from agent.mesh.commands import SystemCommands
 from agent.mesh.mesh import Mesh
 from agent.mesh.ownership import leave as leave_mesh
 from agent.network.addresses import (
+    announced_address,
     free_at,
     has_route,
     ip_of,
     is_loopback,
-    own_address,
     own_addresses,
 )
 from agent.network.base import Network, NoNetwork
@@ -217,7 +217,7 @@ def _neighbours(
 
 def _own_ip(config: AgentConfig) -> str:
     """The address at which other nodes reach this one. Raises NotFound."""
-    return ip_of(config.address or own_address(config.servers))
+    return ip_of(announced_address(config.address, config.servers))
 
 
 def _published_at(config: AgentConfig) -> Callable[[], tuple[str, ...]]:

@@ -1,6 +1,7 @@
 import pytest
 
-from agent.network.addresses import ip_of, outward, own_address
+from agent.network.addresses import announced_address, ip_of, outward, own_address
+from agent.runtime.containers.host_binding import EVERYWHERE
 from orb.config_kinds import Address
 from orb.errors import NotFound
 
@@ -23,6 +24,13 @@ def test_what_other_machines_can_reach_goes_first(
     addresses: list[str], names: list[str], found: str
 ) -> None:
     assert outward(addresses, names) == found
+
+
+@pytest.mark.parametrize(
+    ("configured", "found"), [("", "127.0.0.1"), (EVERYWHERE, "127.0.0.1"), ("n1.lan", "n1.lan")]
+)
+def test_any_address_means_the_one_that_reaches_the_servers(configured, found):
+    assert announced_address(configured, [Address("127.0.0.1", 7400)]) == found
 
 
 def test_a_name_that_nobody_can_have_is_told_like_one_that_nobody_has() -> None:
