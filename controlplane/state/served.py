@@ -5,7 +5,6 @@ made, it is recorded which services have passed their monitoring meanwhile. Thes
 good for later releases (controlplane.state.served_targets).
 """
 
-from collections.abc import Iterator
 from dataclasses import replace
 
 from controlplane.state.tables import Release, Service, State
@@ -15,15 +14,18 @@ from orb.lifecycle import ReleaseStatus
 from orb.spec import ServiceSpec
 
 
-def with_served(state: State, app: AppKey, before: int) -> Iterator[Release]:
-    """The releases below *before* and after the last done one in which a new version has served,
-    the newest first."""
-    kept = state.releases.get(app, {})
+def with_served(state: State, app: AppKey, before: int) -> list[Release]:
+    """The releases below *before* since the first one after the last done release in which a new
+    version has served, the newest first. Failed ones count only if one has served in them."""
+    kept, found = state.releases.get(app, {}), []
     for number in range(before - 1, 0, -1):
         if number not in kept or kept[number].status is ReleaseStatus.DONE:
-            return
-        if kept[number].served:
-            yield kept[number]
+            break
+        if kept[number].served or kept[number].status is not ReleaseStatus.FAILED:
+            found.append(kept[number])
+    while found and not found[-1].served:
+        found.pop()
+    return found
 
 
 def version_before(state: State, service: Service) -> ServiceSpec | None:
@@ -32,27 +34,34 @@ def version_before(state: State, service: Service) -> ServiceSpec | None:
     for release in with_served(state, service.key.owner, service.release):
         if name in release.served:
             then = version_in(release, name)
-            if differ(then, service.spec) and not was_rolled_back(state, release, name):
+            if differ(then, service.spec) and not was_reverted(state, release, name):
                 return then
     return None
 
 
 def is_good_for(state: State, release: Release, name: str) -> bool:
-    """Whether the release was done, or the service has served in it and no rollback followed."""
+    """Whether the release was done, or the service has served in it and was not reverted."""
     if release.status is ReleaseStatus.DONE:
         return True
-    return name in release.served and not was_rolled_back(state, release, name)
+    return name in release.served and not was_reverted(state, release, name)
 
 
-def was_rolled_back(state: State, release: Release, name: str) -> bool:
-    """Whether a later rollback has replaced the version that the service has in the *release*."""
+def was_reverted(state: State, release: Release, name: str) -> bool:
+    """Whether the service has gone back from its version in the *release*: by a rollback, by an
+    undo, or because the version of the done release before was applied again."""
     kept, version = state.releases[release.app], version_in(release, name)
-    return any(
-        not differ(version_in(kept[number - 1], name), version)
-        and differ(version_in(back, name), version)
-        for number, back in kept.items()
-        if back.automatic and number > release.number and number - 1 in kept
-    )
+    done = [n for n, one in kept.items() if n < release.number and one.status is ReleaseStatus.DONE]
+    if done and not differ(version_in(kept[max(done)], name), version):
+        return False
+    for number in (one for one in kept if one > release.number and one - 1 in kept):
+        old, new = version_in(kept[number - 1], name), version_in(kept[number], name)
+        if differ(old, new):
+            back = kept[number].restores
+            if back and (back < release.number or not differ(old, version)):
+                return True
+            if done and not differ(version_in(kept[max(done)], name), new):
+                return True
+    return False
 
 
 def version_in(release: Release, name: str) -> ServiceSpec | None:

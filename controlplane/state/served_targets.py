@@ -1,13 +1,14 @@
 """The target of a rollback or undo that would otherwise skip a version that has served
 (controlplane.state.served)."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
+from itertools import pairwise
 
 from controlplane.state import counts
 from controlplane.state.diffs import by_name
 from controlplane.state.former_revisions import data_of, last_done
-from controlplane.state.served import differ, version_in, was_rolled_back, with_served
+from controlplane.state.served import differ, version_in, was_reverted, with_served
 from controlplane.state.tables import Release, State
 from controlplane.state.undone_services import beside_others, in_circle_with
 from orb.combined_specs import with_services
@@ -22,7 +23,7 @@ def source_of(state: State, now: Release, name: str) -> Release | None:
         return None
     for release in with_served(state, now.app, now.number):
         is_other = differ(version_in(release, name), mine)
-        if is_other and _is_good(good, release, name) and not was_rolled_back(state, release, name):
+        if is_other and _is_good(good, release, name) and not was_reverted(state, release, name):
             return release
     return None
 
@@ -53,7 +54,34 @@ def _of_app(state: State, now: Release, good: Release, last: Release) -> Release
         return last if is_good else None
     sources = (source_of(state, now, name) for name in changed)
     newest = max(filter(None, sources), key=lambda one: one.number, default=None)
+    if newest is None and last.served and _has_served_apart(state, good, last):
+        newest = last
     return _with_good_versions(state, newest, now)
+
+
+def _has_served_apart(state: State, good: Release, last: Release) -> bool:
+    """Whether a release up to *last* has changed only services that are good in that one."""
+    return any(
+        changed and all(_is_good(good, last, name) for name in changed)
+        for changed in _changes(state, good, last)
+    )
+
+
+def returning_with_others(state: State, last: Release) -> set[str]:
+    """The services that a failure of an unproven one in the *last* release takes back, because they
+    were changed together."""
+    good, found = last_done(state, last.app, last.number), set[str]()
+    if good is not None:
+        for changed in _changes(state, good, last):
+            found.update(() if all(_is_good(good, last, one) for one in changed) else changed)
+    return found
+
+
+def _changes(state: State, good: Release, last: Release) -> Iterator[list[str]]:
+    """The services that each release after the *good* one has changed, up to the *last*."""
+    kept = state.releases[last.app]
+    specs = (kept[number].spec for number in sorted(kept) if good.number <= number <= last.number)
+    return (_changed(old, new) for old, new in pairwise(specs))
 
 
 def _is_good(good: Release, release: Release, name: str) -> bool:

@@ -67,14 +67,22 @@ def warnings(state: State, release: Release, earlier: AppSpec | None) -> Iterato
     ]
     services = (state.services[ServiceKey(*release.app, one.name)] for one in release.spec.services)
     new = [one.key.service for one in services if one.revision == release.number]
-    goes_further = any(served_targets.after_failure(state, release, name) is None for name in new)
-    if goes_further and not set(skipped).isdisjoint(new):
+    if (changed := set(skipped).intersection(new)) and _may_skip(state, release, new, changed):
         # Those that the release does not change may return with one that it does.
         yield (
             f"warning: a rollback or `undo` can take {', '.join(skipped)} back to release "
             f"{good.number}, not to what runs now: no release has been done since. To return to "
             f"that, run `orbctl undo {release.app.app} {' '.join(skipped)} {release.number - 1}`"
         )
+
+
+def _may_skip(state: State, release: Release, new: list[str], skipped: set[str]) -> bool:
+    """Whether a failure of the *new* versions, or of an open canary or job, can take one of the
+    *skipped* services past its version before the release."""
+    before = state.releases[release.app].get(release.number - 1)
+    if before is None or skipped & served_targets.returning_with_others(state, before):
+        return True
+    return any(served_targets.after_failure(state, release, name) is None for name in new)
 
 
 def _serves(state: State, key: ServiceKey, spec: ServiceSpec) -> bool:

@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from controlplane.state.commands import UndoRelease
+from controlplane.state.restored import target
 from orb.lifecycle import TaskState
 from orb.spec import Condition, Dependency, FailureAction, Mode, UpdateConfig, UpdateOrder
 from orb.traffic import RolloutSpec
@@ -134,6 +135,37 @@ def test_an_undo_of_a_changed_canary_returns_to_the_done_release():
     shop = beside_a_canary().apply(web="app:v3")
     shop.undo()
     assert shop.running() == FIRST
+
+
+def test_an_undo_of_a_changed_canary_keeps_what_other_releases_have_brought():
+    shop = beside_a_canary().apply(api="api:3").apply(web="app:v3")
+    shop.undo()
+    assert shop.running() == {"app:v1", "api:3", "worker:2"}
+
+
+@pytest.mark.parametrize("by", ["undo", "apply"])
+@pytest.mark.parametrize("then", ["fails", "pauses", "crashes", "undo of another"])
+def test_a_version_that_a_person_has_reverted_does_not_return(by, then):
+    pauses = UpdateConfig(order=UpdateOrder.STOP_FIRST, failure_action=FailureAction.PAUSE)
+    shop = Shop(**({"update": pauses} if then == "pauses" else {}))
+    shop.apply(web="app:v2", api="api:2").images["api"] = "api:1"
+    shop.undo("api") if by == "undo" else shop.apply()
+    if then == "undo of another":
+        shop.apply(worker="worker:2").undo()
+    elif then == "crashes":
+        shop.broken.add("api:1")
+        shop.apply(worker="worker:2")
+    else:
+        shop.apply(api="bad")
+    api = {image for image in shop.running() if image.startswith("api")}
+    assert api == (set() if then == "crashes" else {"api:1"})
+
+
+def test_an_undo_does_not_go_forward_to_a_version_that_a_rollback_has_passed():
+    shop = beside_a_canary().apply(web="bad", api="api:3")
+    shop.apply(web="app:v3", api="api:1", worker="worker:1")
+    state = shop.toy.state
+    assert target(state, UndoRelease(app=SHOP, services=("api",))) is None
 
 
 def test_a_long_job_keeps_running_and_its_migration_counts_as_served():

@@ -48,9 +48,15 @@ def test_it_warns_if_a_canary_can_fail_the_release_too():
     assert {toy.state.spec_of(task).container.image for task in tasks} == {"api:2", "worker:2"}
 
 
-@pytest.mark.parametrize("of_web", ["app:v1", "app:v2"])
-def test_it_is_silent_if_the_rollback_returns_to_what_runs(of_web):
-    assert apply(at_version_2(of_web), of_web, "bad", "worker:2") == []
+def test_it_warns_while_the_canary_that_came_with_the_service_is_open():
+    assert apply(at_version_2("app:v2"), "app:v2", "api:3", "worker:2") == [SAID]
+
+
+def test_it_is_silent_beside_a_canary_that_came_alone():
+    toy = at_version_2("app:v1")
+    said = [apply(toy, "app:v2", of_api, "worker:2") for of_api in ("api:2", "api:3", "api:4")]
+    assert said == [[], [], []]
+    assert apply(toy, "app:v3", "api:5", "worker:2") != []
 
 
 def test_a_restart_can_fail_too_but_a_change_of_the_canary_leaves_the_others_out():
