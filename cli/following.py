@@ -3,25 +3,25 @@
 import asyncio
 import contextlib
 import re
-from collections.abc import Sequence
+from collections.abc import Callable
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 import click
 
 from cli.displaced import warn_of_displaced
-from cli.early_lines import LINES_MAX, ORB, EarlyLines
-from cli.formatting import now, plain, repeats
-from cli.older_servers import failed_replica, paused_by
+from cli.early_lines import EarlyLines
+from cli.formatting import listed, now, plain, repeats
+from cli.last_lines import failed_replica_name, last_log_lines
+from cli.older_servers import paused_by
 from cli.outages import LAST_LOOK_S
 from cli.progress import News, block, summary, troubles
-from cli.queries import AppliedRelease, Failed, LogQuery, Paused, StillGoing, Unreachable, View
-from cli.release_state import ReleaseState, outcome, with_views
+from cli.queries import AppliedRelease, Failed, Paused, StillGoing, Unreachable, View
+from cli.release_state import ReleaseState, only_other_steps, outcome, with_views
 from cli.rollbacks import remedy_for_failure, warn_of_spared
 from cli.scope import finish, lost_contact
 from cli.screen import Screen, note
 from cli.untried import warn_of_untried
-from orb.cluster import LogLine, ReplicaView, TaskView
 from orb.errors import Conflict, NotFound, OrbError, Unavailable
 
 if TYPE_CHECKING:
@@ -34,12 +34,16 @@ LOOKS_WAITING_MAX: Final = 16
 """Queued answers of watches; at the limit the watches wait."""
 _KINDS: Final = ("releases", "services", "replicas", "rollouts")
 
-_FAILING: Final = frozenset({"failed", "lost", "pending"})
 _FOR_SECRET: Final = re.compile(r"secret \S+ changed")
 """The reason of a release that `secret set` has made."""
 
 
-async def follow(client: "Client", known: ReleaseState, screen: Screen) -> ReleaseState:
+async def follow(
+    client: "Client",
+    known: ReleaseState,
+    screen: Screen,
+    is_over: Callable[[ReleaseState], object] = outcome,
+) -> ReleaseState:
     """Show the progress until the release is over; returns the last state. Raises OrbError."""
     looks: asyncio.Queue[tuple[str, tuple[View, ...]]] = asyncio.Queue(LOOKS_WAITING_MAX)
     news = News()
@@ -52,16 +56,19 @@ async def follow(client: "Client", known: ReleaseState, screen: Screen) -> Relea
         feeds = [group.create_task(feed(kind)) for kind in _KINDS]
         early = EarlyLines(client, group)
         try:
-            over = await _until_over(looks, known, screen, news, early)
-            if outcome(over) == "failed":
+            while not is_over(known):
+                known = await _next_state(looks, known, screen)
+                early.note(known)
+                _show(known, screen, news)
+            if outcome(known) == "failed":
                 await early.finish()
         finally:
             early.cancel()
             for task in feeds:
                 task.cancel()
-    last = await refreshed(client, over)  # the watches may be at different states
-    if not outcome(last):  # a replica has failed since, but the result was already final
-        last = over
+    last = await refreshed(client, known)  # the watches may be at different states
+    if not is_over(last):  # a replica has failed since, but the result was already final
+        last = known
     if screen.live or outcome(last) == "done":
         _show(last, screen, news)
     screen.keep()
@@ -85,22 +92,15 @@ async def follow_until_timeout(
         raise
 
 
-async def _until_over(
-    looks: "asyncio.Queue[tuple[str, tuple[View, ...]]]",
-    known: ReleaseState,
-    screen: Screen,
-    news: News,
-    early: EarlyLines,
+async def _next_state(
+    looks: "asyncio.Queue[tuple[str, tuple[View, ...]]]", known: ReleaseState, screen: Screen
 ) -> ReleaseState:
-    while not outcome(known):
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(LOOK_AGAIN_S):
-                known = with_views(known, *await looks.get())
-        known = replace(known, now=now())
-        while screen.live and not looks.empty():
-            known = with_views(known, *looks.get_nowait())
-        early.note(known)
-        _show(known, screen, news)
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(LOOK_AGAIN_S):
+            known = with_views(known, *await looks.get())
+    known = replace(known, now=now())
+    while screen.live and not looks.empty():
+        known = with_views(known, *looks.get_nowait())
     return known
 
 
@@ -291,109 +291,25 @@ async def _follow_rollback(
         async with asyncio.timeout_at(until):
             # One that has ended may be too old for the answers of a watch.
             ended = replace(known, number=back.number, brings=frozenset())
-            way = await follow(client, way, screen) if back.current else ended
+            way = await follow(client, way, screen, _is_back) if back.current else ended
     except TimeoutError:
         return [f"the return to release {back.restores} is still in progress"]
     except (OrbError, BaseExceptionGroup) as error:
         if lost_contact(error) is None:
             raise
         return [f"the servers no longer answer; they were returning to release {back.restores}"]
+    done = f"rolled back to release {back.restores}, as release {back.number}"
     if outcome(way) == "done":
-        return [f"rolled back to release {back.restores}, as release {back.number}"]
+        return [done]
+    if in_steps := only_other_steps(way):
+        return [f"{done}, which goes on with the steps of {plain(listed(in_steps))}"]
     failures = "; ".join(plain(view.failure) for view in way.rollouts or () if view.failure)
     why = failures if outcome(way) == "down" else _why(way)
     name = f"release {back.number}, the return to release {back.restores}"
-    logged = await last_log_lines(client, way) if _failed_replica_name(way) else []
+    logged = await last_log_lines(client, way) if failed_replica_name(way) else []
     return [f"{name}, is {outcome(way)}: {why}", *logged]
 
 
-async def last_log_lines(client: "Client", known: ReleaseState) -> list[str]:
-    """The last log lines of the failed task, with a heading; empty if there are none."""
-    named = _failed_replica_name(known)
-    failing = culprit(known)
-    if named and failing is not None and failing.name != named:
-        failing = None  # another replica has not started yet, which does not explain the failure
-    if not named and failing is None:
-        return []
-    name = named or (failing.name if failing is not None else "")
-    full, task = f"{known.app}.{name}", None
-    try:
-        task = await _failed_task(client, known, full)
-        if failing is None and task is None:
-            return []
-        query = LogQuery(
-            environment=known.environment,
-            name=full,
-            tail=LINES_MAX,
-            task="" if task is None else task.task,
-        )
-        lines = await _lines(client, query)
-    except OrbError as error:
-        never_ran = task is not None and task.started_at is None
-        return [] if never_ran else _read_before(known, name, error)
-    written = [line.text for line in lines if line.stream != ORB]
-    if written:
-        return _quoted(name, written[-LINES_MAX:])
-    silent = task or failing
-    if silent is None or silent.started_at is None:
-        return []
-    return [f"no lines of {name}: {lines[-1].text}" if lines else f"{name} has no output"]
-
-
-def _read_before(known: ReleaseState, name: str, error: OrbError) -> list[str]:
-    """The last lines as read before a rollback removed the replica, else the *error*."""
-    if early := known.early_lines.get(name.partition("/")[0]):
-        return _quoted(name, early)
-    if isinstance(error, NotFound):
-        return [f"the log of {name} was deleted with it"]
-    return [f"its log cannot be read: {error.message}"]
-
-
-def _quoted(name: str, lines: Sequence[str]) -> list[str]:
-    return [f"last lines of {name}:", *(f"  | {line}" for line in lines)]
-
-
-async def _lines(client: "Client", query: LogQuery) -> list[LogLine]:
-    """The readable lines. Raises OrbError if there are none."""
-    lines: list[LogLine] = []
-    try:
-        async for line in client.logs(query):
-            lines.append(line)  # noqa: PERF401 - keep those before an error
-    except OrbError:
-        if not lines:
-            raise
-    return lines
-
-
-def _failed_replica_name(known: ReleaseState) -> str:
-    """The failed replica according to the servers; empty if there is none."""
-    return failed_replica(known.release) if known.release is not None else ""
-
-
-async def _failed_task(client: "Client", known: ReleaseState, name: str) -> TaskView | None:
-    """The newest task of the replica that failed during this release, else its newest task of this
-    release that is not ready; None if there is none."""
-    if known.release is None or not _failed_replica_name(known):
-        return None
-    tasks = (await client.describe(known.environment, name, "replica")).tasks
-    own = [t for t in tasks if t.release == known.number and not t.ready]
-    began = known.release.time
-    older = [t for t in tasks if t.release < known.number and (t.finished_at or 0) >= began]
-    ended = [t for t in (*own, *older) if t.state == "failed"]
-    last = max(ended, key=lambda task: (task.release, task.finished_at or 0), default=None)
-    return last or next(iter(own), None)
-
-
-def culprit(known: ReleaseState) -> ReplicaView | None:
-    """The replica whose log most likely explains the failure."""
-    waiting = [view for view in known.replicas or () if not view.ready]
-    named = _failed_replica_name(known)
-    waiting.sort(
-        key=lambda view: (
-            view.name != named,
-            view.state not in _FAILING,
-            -view.restarts,
-            view.replica,
-        )
-    )
-    return next(iter(waiting), None)
+def _is_back(way: ReleaseState) -> bool:
+    """Whether to stop waiting for a rollback. Steps of other services may take days."""
+    return bool(outcome(way) or only_other_steps(way))

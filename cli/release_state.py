@@ -99,6 +99,17 @@ def outcome(known: ReleaseState) -> str:
     return "" if release.status == "rolling" else release.status
 
 
+def only_other_steps(known: ReleaseState) -> list[str]:
+    """The services in steps that the rolling release has not changed, once all that it has changed
+    is updated and healthy. Empty before that, or if there are none."""
+    if not known.is_complete or outcome(known) or not (mine := awaited_parts(known)):
+        return []
+    views = [view for view in known.rollouts or () if view.release == known.number]
+    in_steps = [view.service for view in views if view.step and view.service not in mine]
+    rest = (view for view in views if view.service not in in_steps)
+    return in_steps if all(view.health == "healthy" and not view.old for view in rest) else []
+
+
 def _of_app(known: ReleaseState, release: ReleaseView) -> str:
     """`done` when the whole app runs and was monitored, `down` if it will not run by itself."""
     if not release.current:

@@ -379,6 +379,43 @@ def test_a_release_that_is_taken_back_is_followed_until_the_old_one_is_back(
     ]
 
 
+def test_it_does_not_wait_for_the_steps_of_another_service_after_a_rollback(
+    orbctl: Orbctl, cluster: FakeCluster
+) -> None:
+    _rolling(cluster)
+    web = RolloutView(
+        environment="default",
+        app="shop",
+        service="web",
+        release=3,
+        status="rolling",
+        phase="",
+        desired=3,
+        updated=3,
+        old=0,
+    )
+    canary = replace(web, service="front", updated=1, old=2, step=1, steps=(5, 100))
+
+    def taken_back(after: FakeCluster) -> None:
+        _it_has_failed(after)
+        back = a_release_view(3, status="rolling", automatic=True, restores=1, parts=("web",))
+        after.releases = [back, replace(after.releases[0], current=False)]
+        after.rollouts = [canary, replace(web, health="watched")]
+
+    def is_back(after: FakeCluster) -> None:
+        after.rollouts = [canary, replace(web, health="healthy")]
+
+    cluster.steps.extend([taken_back, is_back])
+
+    result = orbctl("apply", "--timeout", "20s")
+
+    assert (result.exit_code, result.stderr.splitlines()[-2], len(cluster.steps)) == (
+        1,
+        "  rolled back to release 1, as release 3, which goes on with the steps of front",
+        0,
+    )
+
+
 def test_the_lines_of_the_old_version_are_no_last_words_of_the_one_that_failed(
     orbctl: Orbctl, cluster: FakeCluster
 ) -> None:
