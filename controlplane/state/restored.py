@@ -114,6 +114,9 @@ def _before(state: State, command: UndoRelease, now: Release, name: str = "") ->
     if others and (is_undo or not (good or _was_good(state, kept, now))):
         return kept[max(others)]
     served = served_targets.of_undo(state, now, [kept[number] for number in others], name)
+    if served is not None and _is_same(state, part(_spec(state, command, served)), part(now.spec)):
+        # The last change has only dropped a canary, which does not return.
+        return _before(state, command, replace(served, spec=now.spec), name)
     return served or (kept[max(good)] if good else None)
 
 

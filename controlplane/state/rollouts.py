@@ -53,6 +53,7 @@ from controlplane.state.rollback_notes import (
     note_on_upgraded,
     notes_on_data,
 )
+from controlplane.state.served import with_served
 from controlplane.state.spared_databases import note_on_spared, runs_on, with_spared
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import Release, State
@@ -116,12 +117,13 @@ def _restore(
         return Applied(number=now.number, changed=False, details=notes)
     reason = command.reason or _undo_reason(command, found)
     origin = Origin(restores=found.number)
+    promoted = tuple(_notes_on_promoted(state, command, now, found))
     made = releases.release(state, stamp, command.app, spec, reason, origin)
     late = externals.outdated(state, command.app.environment, spec)
     then = spec if state.rules >= IGNORES_NOTATION_RULES else found.spec
     stays = _note_on_version(state, now, replace(found, spec=then)) if command.to is None else ()
     data = notes_on_data(state, now.spec, found.spec)
-    return replace(made, details=(*made.details, *work, *data, *late, *stays))
+    return replace(made, details=(*made.details, *work, *data, *late, *stays, *promoted))
 
 
 def _why_not_alone(spec: AppSpec, now: Release, then: Release) -> str | None:
@@ -140,6 +142,18 @@ def _undo_reason(command: UndoRelease, found: Release) -> str:
         return f"undone: back to release {found.number}"
     where = "the version before" if command.to is None else f"release {command.to}"
     return f"undone: {', '.join(command.services)} back to {where}"
+
+
+def _notes_on_promoted(
+    state: State, command: UndoRelease, now: Release, found: Release
+) -> Iterator[str]:
+    """A person who has just promoted a canary may expect a plain undo to revert that."""
+    if command.to is None and not command.services:
+        for name in served_targets.promoted_since(state, found, now):
+            yield (
+                f"warning: {name} keeps the version that has completed its steps since release "
+                f"{found.number}; `orbctl undo {now.app.app} {name}` reverts it"
+            )
 
 
 def _note_on_secrets(now: Release, found: Release) -> Iterator[str]:
@@ -161,7 +175,10 @@ def _note_on_version(state: State, now: Release, found: Release) -> Iterator[str
             and is_other_version(state, each, now)
         ]
         if others:
-            back = f"`orbctl undo {now.app.app} {max(others)}` goes back from it"
+            # The done release would skip the versions that have served since.
+            has_served = with_served(state, now.app, found.number + 1)
+            back = f"`orbctl undo {now.app.app} {'SERVICE' if has_served else max(others)}`"
+            back += " goes back from it"
             yield f"only replicas were undone, the version stays: {back}"
 
 

@@ -1,7 +1,7 @@
 """The target of a rollback or undo that would otherwise skip a version that has served
 (controlplane.state.served)."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import replace
 from itertools import pairwise
 
@@ -9,20 +9,26 @@ from controlplane.state import counts
 from controlplane.state.diffs import by_name
 from controlplane.state.former_revisions import data_of, last_done
 from controlplane.state.served import differ, version_in, was_reverted, with_served
+from controlplane.state.shares import is_in_steps
 from controlplane.state.tables import Release, State
 from controlplane.state.undone_services import beside_others, in_circle_with
 from orb.combined_specs import with_services
+from orb.ids import ServiceKey
 from orb.spec import AppSpec
 
 
-def source_of(state: State, now: Release, name: str) -> Release | None:
-    """The last unfinished release in which the service had another good version than *now*, or was
-    absent as in the last done one. None if there is none."""
+def source_of(
+    state: State, now: Release, name: str, among: Container[int] | None = None
+) -> Release | None:
+    """The last unfinished release, of those *among* if given, in which the service had another good
+    version than *now*, or was absent as in the last done one. None if there is none."""
     good, mine = last_done(state, now.app, now.number), version_in(now, name)
     if good is None:
         return None
     for release in with_served(state, now.app, now.number):
-        is_other = differ(version_in(release, name), mine)
+        is_other = (among is None or release.number in among) and differ(
+            version_in(release, name), mine
+        )
         if is_other and _is_good(good, release, name) and not was_reverted(state, release, name):
             return release
     return None
@@ -39,20 +45,34 @@ def of_undo(state: State, now: Release, others: Iterable[Release], name: str) ->
     good, allowed = last_done(state, now.app, now.number), {one.number: one for one in others}
     if good is None or max(allowed, default=0) <= good.number:
         return None
-    if name:
-        found = source_of(state, now, name)
-    else:
-        found = _of_app(state, now, good, allowed[max(allowed)])
-    return found if found is not None and found.number in allowed else None
+    return source_of(state, now, name, allowed) if name else _of_app(state, now, good, allowed)
 
 
-def _of_app(state: State, now: Release, good: Release, last: Release) -> Release | None:
-    """The target for what has changed since the *last* release that differs from *now*."""
+def promoted_since(state: State, then: Release, now: Release) -> list[str]:
+    """The services that were in steps in the unfinished release *then*, and have completed them
+    with the version that they have *now*."""
+    good = last_done(state, then.app, then.number)
+    if good is None or not then.served:
+        return []
+    return [
+        one.name
+        for one in now.spec.services
+        if one.rollout is not None and not differ(version_in(then, one.name), one)
+        if not _is_good(good, then, one.name)
+        if not is_in_steps(state.services[ServiceKey(*now.app, one.name)])
+    ]
+
+
+def _of_app(
+    state: State, now: Release, good: Release, allowed: Mapping[int, Release]
+) -> Release | None:
+    """The target for what has changed since the last release that differs from *now*."""
+    last = allowed[max(allowed)]
     changed = _changed(last.spec, now.spec)
     if last.served and not changed:
         is_good = any(_is_good(good, last, name) for name in counts.changes(last.spec, now.spec))
-        return last if is_good else None
-    sources = (source_of(state, now, name) for name in changed)
+        return last if is_good or _has_served_apart(state, good, last) else None
+    sources = (source_of(state, now, name, allowed) for name in changed)
     newest = max(filter(None, sources), key=lambda one: one.number, default=None)
     if newest is None and last.served and _has_served_apart(state, good, last):
         newest = last

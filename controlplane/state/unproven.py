@@ -6,8 +6,9 @@ from dataclasses import replace
 from typing import Final
 
 from controlplane.state import diffs, served_targets
+from controlplane.state.commands import UndoRelease
 from controlplane.state.last_tasks import is_good_end
-from controlplane.state.restored import good_before, with_current_secrets
+from controlplane.state.restored import good_before, target, with_current_secrets
 from controlplane.state.served import differ
 from controlplane.state.shares import is_in_steps
 from controlplane.state.tables import Release, Service, State, Task
@@ -67,7 +68,7 @@ def warnings(state: State, release: Release, earlier: AppSpec | None) -> Iterato
     ]
     services = (state.services[ServiceKey(*release.app, one.name)] for one in release.spec.services)
     new = [one.key.service for one in services if one.revision == release.number]
-    if (changed := set(skipped).intersection(new)) and _may_skip(state, release, new, changed):
+    if skipped and _may_skip(state, release, new, set(skipped).intersection(new)):
         # Those that the release does not change may return with one that it does.
         yield (
             f"warning: a rollback or `undo` can take {', '.join(skipped)} back to release "
@@ -78,7 +79,11 @@ def warnings(state: State, release: Release, earlier: AppSpec | None) -> Iterato
 
 def _may_skip(state: State, release: Release, new: list[str], skipped: set[str]) -> bool:
     """Whether a failure of the *new* versions, or of an open canary or job, can take one of the
-    *skipped* services past its version before the release."""
+    *skipped* services that the release changes past its version before it. If it changes none of
+    them: whether an undo can do so with the others."""
+    if not skipped:
+        back = target(state, UndoRelease(app=release.app)) if new else None
+        return back is not None and back.status is ReleaseStatus.DONE
     before = state.releases[release.app].get(release.number - 1)
     if before is None or skipped & served_targets.returning_with_others(state, before):
         return True

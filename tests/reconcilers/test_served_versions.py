@@ -5,13 +5,22 @@ from dataclasses import replace
 
 import pytest
 
-from controlplane.state.commands import UndoRelease
+from controlplane.state.commands import (
+    ApplyApp,
+    ScaleService,
+    SetSecret,
+    Steering,
+    SteerRollout,
+    UndoRelease,
+)
 from controlplane.state.restored import target
+from orb.contents import FileKind
+from orb.ids import ServiceKey
 from orb.lifecycle import TaskState
 from orb.spec import Condition, Dependency, FailureAction, Mode, UpdateConfig, UpdateOrder
 from orb.traffic import RolloutSpec
 from orb.work import Report
-from tests.factories import a_service_spec
+from tests.factories import a_grant, a_service_spec, an_app_with_files, with_files
 from tests.reconcilers.settling import failed
 from tests.reconcilers.test_steps import CANARY, SHOP, S, a_toy, web
 
@@ -129,6 +138,66 @@ def test_an_undo_after_a_scale_reverts_only_that():
     shop.apply().undo()
     assert shop.running() == BEFORE
     assert shop.toy.state.releases[SHOP][5].spec == shop.toy.state.releases[SHOP][3].spec
+
+
+def after_a_canary(shop=None):
+    """The canary came alone, and three releases of the others have served since."""
+    shop = (shop or Shop()).apply(web="app:v2").apply(worker="worker:2")
+    return shop.apply(api="api:2").apply(api="api:3")
+
+
+def test_an_undo_after_a_scale_of_the_canary_reverts_only_that():
+    shop = after_a_canary()
+    shop.do(ScaleService(service=ServiceKey(*SHOP, "web"), replicas=7))
+    assert shop.toy.do(UndoRelease(app=SHOP)).details[-1] == (
+        "only replicas were undone, the version stays: `orbctl undo shop SERVICE` goes back from it"
+    )
+    kept = shop.toy.state.releases[SHOP]
+    assert kept[8].spec == kept[6].spec
+    shop.undo("api")
+    assert shop.running() == BEFORE
+
+
+class ShopWithSecret(Shop):
+    def apply(self, **images):
+        if not self.toy.state.secrets:
+            self.store(b"old")
+        self.images |= images
+        web, api, worker = (self.spec(*each) for each in self.images.items())
+        api = with_files(api, a_grant("pass", b"", kind=FileKind.SECRET))
+        spec = an_app_with_files(api, web, worker, external=("pass",))
+        self.do(ApplyApp(environment="default", spec=spec))
+        return self
+
+    def store(self, content):
+        self.do(SetSecret(environment="default", name="pass", content=content))
+
+
+@pytest.mark.parametrize("services", [(), ("api",)])
+def test_an_undo_after_a_new_secret_reverts_only_the_change_before_it(services):
+    shop = after_a_canary(ShopWithSecret())
+    shop.store(b"new")
+    shop.undo(*services)
+    assert shop.running() == BEFORE
+
+
+def test_an_undo_after_a_dropped_canary_reverts_the_change_before_it():
+    shop = after_a_canary().apply(web="app:v1")
+    shop.undo()
+    assert shop.running() == {"app:v1", "api:2", "worker:2"}
+
+
+@pytest.mark.parametrize("is_promoted", [True, False])
+def test_an_undo_names_the_promoted_version_that_it_keeps(is_promoted):
+    shop = after_a_canary()
+    if is_promoted:
+        shop.do(SteerRollout(app=SHOP, wish=Steering.FINISH))
+    said = shop.toy.do(UndoRelease(app=SHOP)).details
+    kept = (
+        "warning: web keeps the version that has completed its steps since release 5; "
+        "`orbctl undo shop web` reverts it"
+    )
+    assert said == ("api: image api:3 -> api:2", *[kept] * is_promoted)
 
 
 def test_an_undo_of_a_changed_canary_returns_to_the_done_release():

@@ -14,6 +14,7 @@ from tests.reconcilers.test_steps import CANARY, SHOP, a_toy, web
 
 SECRET = FileKind.SECRET
 APPROVED = replace(CANARY, approve=True)
+CANARY_API_CANARY = [("app:v2", "api:2"), ("app:v2", "api:3"), ("app:v3", "api:3")]
 SAID = (
     "warning: a rollback or `undo` can take api, worker back to release 2, not to what runs now: "
     "no release has been done since. To return to that, run `orbctl undo shop api worker 3`"
@@ -59,9 +60,15 @@ def test_it_is_silent_beside_a_canary_that_came_alone():
     assert apply(toy, "app:v3", "api:5", "worker:2") != []
 
 
-def test_a_restart_can_fail_too_but_a_change_of_the_canary_leaves_the_others_out():
+def test_a_restart_can_fail_too_and_a_change_of_the_canary_can_be_undone():
     assert do(at_version_2("app:v2"), RestartServices(app=SHOP, services=("api",))) == [SAID]
-    assert apply(at_version_2("app:v2"), "app:v3", "api:2", "worker:2") == []
+    assert apply(at_version_2("app:v2"), "app:v3", "api:2", "worker:2") == [SAID]
+
+
+def test_a_change_of_the_canary_is_silent_if_an_undo_keeps_the_others():
+    toy = at_version_2("app:v1")
+    said = [apply(toy, of_web, of_api, "worker:2") for of_web, of_api in CANARY_API_CANARY]
+    assert said == [[], [], []]
 
 
 @pytest.mark.parametrize(("unready", "said"), [({1}, [SAID]), ({1, 2, 3}, [])])
