@@ -17,10 +17,12 @@ from controlplane.state import (
     path_reports,
     releases,
     removed_work,
+    steering,
     times,
 )
 from controlplane.state.codec import NEWER
 from controlplane.state.commands import Answer, Applied, Refused
+from controlplane.state.former_revisions import PAUSES_SERVICES_RULES
 from controlplane.state.own_commands import SetRules
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import RULES, State
@@ -53,18 +55,25 @@ def set_rules(state: State, stamp: Stamp, command: SetRules) -> Answer:
     return Applied(number=command.rules)
 
 
-def _upgrade(state: State, stamp: Stamp, rules: int, words: frozenset[str] | None) -> None:
-    """Store the rules and words, with the records that the former rules did not keep."""
+def _prepare(state: State, rules: int) -> None:
+    """The steps of an upgrade that run under the former rules."""
     if state.rules < environments.MORE_PERMISSIONS_RULES <= rules:
         environments.learn_words(state)
     if state.rules == FIRST_RELEASE < rules:
         state.latest = times.newest(state)
+    if state.rules < removed_work.STAYS_REMOVED_RULES <= rules:
+        removed_work.remember_earlier(state)
+    if state.rules < PAUSES_SERVICES_RULES <= rules:
+        steering.keep_pauses_whole(state)
+
+
+def _upgrade(state: State, stamp: Stamp, rules: int, words: frozenset[str] | None) -> None:
+    """Store the rules and words, with the records that the former rules did not keep."""
+    _prepare(state, rules)
     ends_steps = state.rules < releases.ENDS_STEPS_RULES <= rules
     learns_disks = state.rules < indexes.DISKS_RULES <= rules
     learns_data = state.rules == FIRST_RELEASE and rules >= last_uses.LAST_USES_RULES
     learns_folders = state.rules < path_reports.NOTES_EACH_PATH_RULES <= rules
-    if state.rules < removed_work.STAYS_REMOVED_RULES <= rules:
-        removed_work.remember_earlier(state)
     state.rules, state.words = rules, words
     for app in state.services_of_app if learns_disks else ():
         indexes.tie(state, app)

@@ -63,6 +63,16 @@ def _pause(state: State, stamp: Stamp, now: Release) -> Answer:
     return Applied(number=now.number)
 
 
+def keep_pauses_whole(state: State) -> None:
+    """Under former rules, a failure paused all services. A pause that names no failed replica
+    still does, so an upgrade starts no update that was held, such as a migration."""
+    for key, app in state.apps.items():
+        now = state.releases[key][app.release]
+        is_by_failure = now.failed_replica and not (now.paused_by or now.automatic)
+        if now.status is ReleaseStatus.PAUSED and is_by_failure and len(now.spec.services) > 1:
+            state.releases[key][now.number] = replace(now, failed_replica="")
+
+
 def _resume(state: State, stamp: Stamp, now: Release) -> Answer:
     if now.status is ReleaseStatus.ROLLING:
         return Applied(number=now.number, changed=False)

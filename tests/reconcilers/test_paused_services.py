@@ -3,7 +3,9 @@
 import pytest
 
 from controlplane.state.commands import Applied, Steering, SteerRollout
-from controlplane.state.tables import Task
+from controlplane.state.own_commands import SetRules
+from controlplane.state.rules import FIRST_RELEASE
+from controlplane.state.tables import RULES, Task
 from orb.ids import AppKey, Millis
 from orb.lifecycle import ReleaseStatus
 from orb.spec import FailureAction, ServiceSpec, UpdateConfig, UpdateOrder
@@ -61,6 +63,22 @@ def test_each_service_that_fails_keeps_its_old_version(order: UpdateOrder) -> No
     toy.apply_app(*(a_service_that_pauses(name, 2, order) for name in names))
     toy.run(120)
     assert [revisions(toy, name) for name in names] == [[1, 1, 1], [2, 2, 2], [1, 1, 1]]
+
+
+def test_an_upgrade_of_the_servers_continues_no_paused_service() -> None:
+    toy, order = fails("bad"), UpdateOrder.START_FIRST
+    toy.state.rules = FIRST_RELEASE
+    for version in (1, 2):
+        toy.apply_app(*(a_service_that_pauses(name, version, order) for name in ("bad", "good")))
+        toy.run(60)
+    before = revisions(toy, "good")
+    toy.do(SetRules(rules=RULES))
+    toy.run(90)
+    assert (1 in before, revisions(toy, "good")) == (True, before)
+    toy.behaviour = lambda _: None
+    toy.do(SteerRollout(app=SHOP, wish=Steering.RESUME))
+    toy.run(90)
+    assert (toy.release()[1], revisions(toy, "good")) == (ReleaseStatus.DONE, [2, 2, 2])
 
 
 def test_a_person_pauses_all_of_them() -> None:
