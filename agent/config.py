@@ -194,6 +194,7 @@ def options_among_labels(config: AgentConfig) -> list[str]:
     Words such as `memory` and `runtime` are usual labels too."""
     names = (one.name.replace("_", "-") for one in fields(config))
     options = {"address", "certs", *(name for name in names if "-" in name)}
+    options |= {"data"} if config.labels.get("data", "").startswith("/") else set()
     return sorted(key for key in config.labels if key.replace("_", "-") in options)
 
 

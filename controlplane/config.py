@@ -4,7 +4,7 @@ import base64
 import os
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
 from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
@@ -209,6 +209,13 @@ def read_config(arguments: Sequence[str], environ: Mapping[str, str]) -> ServerC
     _check(config)
     binding_key(config)
     return config
+
+
+def options_among_servers(config: ServerConfig) -> list[str]:
+    """The servers that are named like options: in a file, all lines after `[servers]` are
+    servers."""
+    options = {one.name.replace("_", "-") for one in fields(config)}
+    return sorted(name for name in config.servers if name in options)
 
 
 def _check(config: ServerConfig) -> None:

@@ -14,7 +14,7 @@ from typing import Final
 
 os.environ.setdefault("GRPC_VERBOSITY", "NONE")  # else it writes a line for each refused caller
 
-from controlplane.config import ServerConfig, read_config
+from controlplane.config import ServerConfig, options_among_servers, read_config
 from controlplane.event_loop import ServerLoop
 from controlplane.raft.backup import back_up
 from controlplane.raft.founding import recover, runs_at
@@ -59,6 +59,8 @@ def main(arguments: Sequence[str] | None = None, environ: Mapping[str, str] = os
         sys.stderr.write(f"orb-server: {error}\n")
         sys.exit(EXIT_USAGE)
     logs.configure(config.log_level, config.log_format)
+    for name in options_among_servers(config):
+        log.warning("a server is named like an option: put options before [servers]", server=name)
     if target:
         sys.exit(_back_up(config, target))
     if is_recovery:

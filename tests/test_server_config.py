@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from controlplane.config import read_config
+from controlplane.config import options_among_servers, read_config
 from orb.config_kinds import Address, ServerAddress, parse_server
 from orb.errors import InvalidInput, NotFound
 from orb.ids import ServerName
@@ -16,6 +16,14 @@ def test_a_server_alone_needs_only_its_name() -> None:
         ServerName("s1"): ServerAddress(Address("127.0.0.1", 7400), Address("127.0.0.1", 7401))
     }
     assert config.client_listener == Address("127.0.0.1", 7400)
+
+
+def test_an_option_below_the_table_of_servers_is_noticed(tmp_path: Path) -> None:
+    (file := tmp_path / "server.toml").write_text(
+        '[servers]\ns1 = "10.0.0.1"\nmetrics-listen = "127.0.0.1:9100"\n'
+    )
+    config = read_config(["--name=s1", "--config", str(file)], {})
+    assert options_among_servers(config) == ["metrics-listen"]
 
 
 def test_it_listens_where_the_others_are_told_to_find_it_or_where_it_is_told() -> None:

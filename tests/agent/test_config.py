@@ -61,6 +61,8 @@ def test_an_option_below_the_table_of_labels_is_noticed(tmp_path: Path) -> None:
     (file := tmp_path / "agent.toml").write_text('[labels]\ndata = "a"\nproxy-address = "::1"\n')
     config = read_config([*LEAST, "--config", str(file)], {})
     assert options_among_labels(config) == ["proxy-address"]
+    file.write_text('[labels]\ndata = "/mnt/disk/orb"\n')
+    assert options_among_labels(read_config([*LEAST, "--config", str(file)], {})) == ["data"]
 
 
 def test_help_names_every_option() -> None:
