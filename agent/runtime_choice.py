@@ -36,7 +36,7 @@ async def choose_runtime(
 ) -> tuple[Runtime, Made]:
     """The configured runtime and its network; its dependencies are imported only here."""
 
-    made = make(config, clock, reporter, cluster_of(config.certs), _certificates(config))
+    made = make(config, clock, reporter, cluster_of(config.certs), _certificates(config), address)
     clients = config.task_clients if config.close_task_ports else None
     made = replace(made, task_ports=TaskPorts(owner_of(config), config.data, clients))
     is_auto = config.runtime is RuntimeKind.AUTO

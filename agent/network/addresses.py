@@ -254,6 +254,8 @@ def own_address(servers: Sequence[Address]) -> str:
     found: list[str] = []
     wrong: OSError | UnicodeError | None = None
     for host, port in servers:
+        if not all(map(is_loopback, found)):
+            break  # each lookup takes 5 s while a DNS server is silent
         try:
             for family, kind, _, _, place in socket.getaddrinfo(host, port, type=socket.SOCK_DGRAM):
                 with socket.socket(family, kind) as probe:

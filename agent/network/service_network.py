@@ -24,7 +24,7 @@ from agent.network.names import Members, Names, no_members, not_led
 from agent.network.proxy.left_proxies import close_left, is_served
 from agent.network.route_table import Table
 from agent.network.service_firewall import Changes, close_to, open_to, shifted
-from agent.network.used_networks import IP_SECONDS, other_use
+from agent.network.used_networks import IP_SECONDS, other_use, servers_in
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.firewall import Firewall
 from agent.runtime.names import Callers, NoCallers, Resolver
@@ -43,6 +43,8 @@ LEFT_SECONDS: Final = 15.0
 """If the proxy of another agent serves the network, that agent gets this time to restart: a
 takeover would interrupt the services twice."""
 
+AGAIN_SECONDS: Final = 0.5
+"""How long an agent that restarts waits for the addresses of servers. It must reconnect soon."""
 NAME_BYTES_MAX: Final = 99
 _LOCKS: Final = "orb-services-"
 """The prefix of the lock that shows which agent serves a network."""
@@ -299,13 +301,9 @@ class ServiceNetwork:
 
     async def _server_in(self, network: str) -> str:
         """A server whose address the network would hide; empty: none."""
-        for server in self._servers:
-            with contextlib.suppress(OSError, UnicodeError):
-                loop = asyncio.get_running_loop()
-                found = await loop.getaddrinfo(server, None, family=socket.AF_INET)
-                if ipaddress.IPv4Address(found[0][4][0]) in ipaddress.IPv4Network(network):
-                    return f"the server {server}"
-        return ""
+        is_restart = _is_local(_first(network))  # the last agent has checked it
+        found = await servers_in(network, self._servers, AGAIN_SECONDS if is_restart else None)
+        return f"the server {found[0]}" if found else ""
 
     def _say(self, what: str) -> None:
         if what != self._said:

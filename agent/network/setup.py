@@ -126,15 +126,16 @@ def make(
     reporter: Reporter,
     mark: str,
     keys: Path | None,
+    ip: str = "",
 ) -> Made:
     """Build the node's network for the cluster *mark*. TLS keys are kept in the folder *keys*;
-    None: the machine has no folder in memory."""
+    None: the machine has no folder in memory. *ip* is its address, if that is known already."""
     servers = [server.host for server in config.servers]
     contents, blocks = Contents(reporter.wake.set), _blocks(servers, reporter)
     folder, log_socket = config.data / PROXY_FOLDER, f"orb-{mark}-{config.name}"
     if config.proxy is ProxyKind.OFF:
         return _without_proxy(folder, contents, blocks)
-    certificates = DiskCertificates(keys, contents)
+    certificates, kernel = DiskCertificates(keys, contents), KernelWays(clock, SystemCommands())
     chance = Random()  # noqa: S311 - it numbers queries to the node's own resolvers
     firewall = Firewall() if Firewall().is_ours else None
     balancers = Balancers(config.proxy_behind, config.proxy_behind_http)
@@ -142,7 +143,6 @@ def make(
     services.proxy = folder
     tcp, udp = _neighbours(config, clock, services, reporter)
     proxy = Haproxy(folder, clock, log_socket, certificates.folder, balancers, tcp)
-    kernel = KernelWays(clock, SystemCommands())
     network = NodeNetwork(
         NetworkParts(
             proxy=proxy,
@@ -168,7 +168,7 @@ def make(
             mesh=Mesh(config.data / MESH_FOLDER, mark, clock, Firewall()),
             blocks=blocks,
             clock=clock,
-            endpoint=lambda: asyncio.to_thread(_own_ip, config),
+            endpoint=lambda: asyncio.to_thread(lambda: ip or _own_ip(config)),
             routes=services.own_table,
             servers=servers,
             wake=reporter.wake.set,

@@ -1,14 +1,19 @@
 """Finds out whether this machine uses the services' network for something else."""
 
+import asyncio
 import contextlib
 import ipaddress
-from collections.abc import Iterator
+import socket
+from collections.abc import Iterator, Sequence
+from functools import partial
+from itertools import compress
 from pathlib import Path
 from typing import Final
 
 from agent.network.addresses import own_ipv4
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.blocks import ROUTE_PREFIX_MIN
+from agent.runtime.lookups import Lookups
 from agent.runtime.programs import run_program
 from orb.logs import Logger
 
@@ -27,6 +32,25 @@ async def other_use(network: str) -> str:
         log.warning("the network of services hides a route", network=network, route=other)
         return ""
     return other
+
+
+async def servers_in(network: str, servers: Sequence[str], seconds: float | None) -> list[str]:
+    """The servers with an address in the network, among those that are found within *seconds*. All
+    are looked up at once: each takes 5 s while a DNS server is silent."""
+    lookups = Lookups[str]()
+
+    async def is_in(server: str) -> bool:
+        with contextlib.suppress(OSError, UnicodeError):  # a timeout is an OSError
+            async with asyncio.timeout(seconds):
+                found = await lookups.result(server, partial(_ipv4_of, server))
+            return ipaddress.IPv4Address(found) in ipaddress.IPv4Network(network)
+        return False
+
+    return list(compress(servers, await asyncio.gather(*map(is_in, servers))))
+
+
+def _ipv4_of(host: str) -> str:
+    return str(socket.getaddrinfo(host, None, family=socket.AF_INET)[0][4][0])
 
 
 async def _was_taken(network: str) -> bool:
