@@ -40,7 +40,22 @@ HUNG_TASKS = "tests/reconcilers/test_hung_tasks.py"
 NEIGHBOURS = "tests/reconcilers/test_waiting_neighbours.py"
 RENAMES = "tests/routing/test_renames.py"
 TOOLS = "tests/properties/test_tools_of_profiles.py"
+SERVED = "tests/reconcilers/test_served_versions.py"
 BUGS = (
+    Bug(
+        "served-version-skipped",
+        "controlplane/state/unproven.py",
+        "replace(release, served=names)",
+        "replace(release, served=())",
+        SERVED,
+    ),
+    Bug(
+        "reverted-version-returns",
+        "controlplane/state/served_targets.py",
+        "and _is_good(good, release, name) and not was_reverted(state, release, name):",
+        "and _is_good(good, release, name):",
+        SERVED,
+    ),
     Bug(
         "data-twice",
         "controlplane/state/tasks.py",
