@@ -85,7 +85,7 @@ class Channels:
         self._clock = clock or SystemClock()
         self._credentials = channel_credentials(context)
         self._open: dict[str, grpc.aio.Channel] = {}
-        self._users, self._is_closed = Users(), False
+        self._users, self._closed = Users(), list[grpc.aio.Channel]()
         self._leader = ""
         self._servers = list(context.servers)
         """First the one that answered last. Those that could not answer are the last: they may be
@@ -242,7 +242,7 @@ class Channels:
 
     async def close(self) -> None:
         """Close all connections."""
-        self._is_closed = True
+        self._closed = list(self._open.values())
         for channel in (*self._open.values(), *self._users.retired):
             await channel.close(None)
 
@@ -376,12 +376,12 @@ class Channels:
             await asyncio.gather(*waiting, return_exceptions=True)
 
     def _channel(self, address: str, answer_ms: int = KEEPALIVE_ANSWER_MS) -> grpc.aio.Channel:
-        if self._is_closed:
-            raise errors.InvalidInput("this client is closed", remedy="create a new one")
         key = address if answer_ms == KEEPALIVE_ANSWER_MS else f"{address} for uploads"
         if key not in self._open:
             options = channel_options(answer_ms)
             self._open[key] = grpc.aio.secure_channel(address, self._credentials, options=options)
+        if self._open[key] in self._closed:
+            raise errors.InvalidInput("this client is closed", remedy="create a new one")
         return self._open[key]
 
 

@@ -49,11 +49,13 @@ def test_a_bad_argument_is_invalid_input(
 
 def test_a_closed_client_says_so(client):
     async def work():
+        await client.close()  # it has no connection yet, so it still works
+        await client.status()
         await client.close()
-        await client.delete("default", "shop")
+        with pytest.raises(InvalidInput, match="this client is closed"):
+            await client.delete("default", "shop")
 
-    with pytest.raises(InvalidInput, match="this client is closed"):
-        asyncio.run(work())
+    asyncio.run(work())
 
 
 def test_a_cancelled_change_prints_nothing(
