@@ -187,7 +187,7 @@ async def _serve(config: AgentConfig) -> Collection[str]:
     clock = SystemClock()
     manager = ServiceManager(os.environ)
     _stop_on_signals(manager)
-    address = announced_address(config.address, config.servers)
+    address = _own_address(config)
     ip, reporter, kept = ip_of(address), Reporter(), KeptAddress(config.data)
     find, lost = partial(_own_ip, config), lost_addresses()
     is_engine_here = config.docker_host.startswith("unix:")
@@ -309,7 +309,12 @@ def _forward(
 
 def _own_ip(config: AgentConfig) -> str:
     """The address to which ports of tasks are bound. Raises NotFound."""
-    return ip_of(announced_address(config.address, config.servers))
+    return ip_of(_own_address(config))
+
+
+def _own_address(config: AgentConfig) -> str:
+    """The address that this node announces. Raises NotFound."""
+    return announced_address(config.address, config.servers)
 
 
 def _stop_on_signals(manager: ServiceManager) -> None:
