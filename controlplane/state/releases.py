@@ -160,7 +160,8 @@ def _may_cure(state: State, origin: Origin, spec: AppSpec, before: Release) -> b
         return False
     if before.status is not ReleaseStatus.PAUSED or before.paused_by:
         return False
-    failed, _, _ = (before.failed_replica or "").partition("/")
+    # A pause from before an upgrade names the replica only in its message.
+    failed = (before.failed_replica or first_release.failed_replica(before.message)).split("/")[0]
     old, new = ([one.task for one in s.services if one.name == failed] for s in (before.spec, spec))
     return old != new
 

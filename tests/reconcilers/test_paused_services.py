@@ -2,15 +2,16 @@
 
 import pytest
 
-from controlplane.state.commands import Applied, Steering, SteerRollout
+from controlplane.state.commands import Applied, ApplyApp, SetSecret, Steering, SteerRollout
 from controlplane.state.own_commands import SetRules
 from controlplane.state.rules import FIRST_RELEASE
 from controlplane.state.tables import RULES, Task
+from orb.contents import FileKind
 from orb.ids import AppKey, Millis
 from orb.lifecycle import ReleaseStatus
 from orb.spec import FailureAction, ServiceSpec, UpdateConfig, UpdateOrder
 from orb.work import Report
-from tests.factories import a_service_spec
+from tests.factories import a_grant, a_service_spec, an_app_with_files, with_files
 from tests.reconcilers.settling import Toy, failed
 
 SHOP = AppKey("default", "shop")
@@ -79,6 +80,23 @@ def test_an_upgrade_of_the_servers_continues_no_paused_service() -> None:
     toy.do(SteerRollout(app=SHOP, wish=Steering.RESUME))
     toy.run(90)
     assert (toy.release()[1], revisions(toy, "good")) == (ReleaseStatus.DONE, [2, 2, 2])
+
+
+def test_a_corrected_secret_continues_a_release_that_was_paused_before_an_upgrade() -> None:
+    toy, order = fails("bad"), UpdateOrder.START_FIRST
+    toy.state.rules = FIRST_RELEASE
+    toy.do(SetSecret(environment="default", name="pass", content=b"wrong"))
+    for version in (1, 2):
+        bad, good = (a_service_that_pauses(name, version, order) for name in ("bad", "good"))
+        bad = with_files(bad, a_grant("pass", b"", kind=FileKind.SECRET))
+        spec = an_app_with_files(bad, good, external=("pass",))
+        toy.do(ApplyApp(environment="default", spec=spec))
+        toy.run(60)
+    toy.do(SetRules(rules=RULES))
+    toy.behaviour = lambda _: None
+    toy.do(SetSecret(environment="default", name="pass", content=b"right"))
+    toy.run(120)
+    assert (toy.release()[1], revisions(toy, "bad")) == (ReleaseStatus.DONE, [3, 3, 3])
 
 
 def test_a_person_pauses_all_of_them() -> None:
