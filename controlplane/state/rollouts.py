@@ -53,7 +53,6 @@ from controlplane.state.rollback_notes import (
     note_on_upgraded,
     notes_on_data,
 )
-from controlplane.state.served import with_served
 from controlplane.state.spared_databases import note_on_spared, runs_on, with_spared
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import Release, State
@@ -176,7 +175,8 @@ def _note_on_version(state: State, now: Release, found: Release) -> Iterator[str
         ]
         if others:
             # The done release would skip the versions that have served since.
-            has_served = with_served(state, now.app, found.number + 1)
+            kept = state.releases[now.app].values()
+            has_served = any(one.served for one in kept if max(others) < one.number <= found.number)
             back = f"`orbctl undo {now.app.app} {'SERVICE' if has_served else max(others)}`"
             back += " goes back from it"
             yield f"only replicas were undone, the version stays: {back}"

@@ -42,7 +42,11 @@ def after_failure(state: State, now: Release, name: str) -> Release | None:
 def of_undo(state: State, now: Release, others: Iterable[Release], name: str) -> Release | None:
     """The target of an undo of this service, or else of the app; None if that is a done release.
     *others* are the earlier releases that differ from *now* and have not failed."""
-    good, allowed = last_done(state, now.app, now.number), {one.number: one for one in others}
+    allowed = {one.number: one for one in others}
+    good = last_done(state, now.app, now.number)
+    while allowed and good is not None and good.number > max(allowed):
+        # A restart, a secret or a rollback came after it: these leave nothing to undo.
+        now, good = replace(good, spec=now.spec), last_done(state, now.app, good.number)
     if good is None or max(allowed, default=0) <= good.number:
         return None
     return source_of(state, now, name, allowed) if name else _of_app(state, now, good, allowed)

@@ -7,6 +7,7 @@ import pytest
 
 from controlplane.state.commands import (
     ApplyApp,
+    RestartServices,
     ScaleService,
     SetSecret,
     Steering,
@@ -179,6 +180,38 @@ def test_an_undo_after_a_new_secret_reverts_only_the_change_before_it(services):
     shop.store(b"new")
     shop.undo(*services)
     assert shop.running() == BEFORE
+
+
+@pytest.mark.parametrize("services", [(), ("api",)])
+@pytest.mark.parametrize("end", ["promoted", "dropped", "open"])
+@pytest.mark.parametrize("seed", range(4))
+def test_releases_that_leave_the_versions_do_not_change_an_undo(seed, end, services):
+    chance, shop = random.Random(seed), after_a_canary(ShopWithSecret())
+    if end == "promoted":
+        shop.do(SteerRollout(app=SHOP, wish=Steering.FINISH))
+    elif end == "dropped":
+        shop.apply(web="app:v1")
+    expected = shop.running() - {"api:3"} | {"api:2"}
+    for number, what in enumerate(chance.choices(["secret", "restart", "bad"], k=seed + 1)):
+        if what == "secret":
+            shop.store(b"new %d" % number)
+        elif what == "restart":
+            shop.do(RestartServices(app=SHOP, services=(chance.choice(["api", "worker"]),)))
+        else:
+            shop.apply(worker="bad").images["worker"] = "worker:2"
+    shop.undo(*services)
+    assert shop.running() == expected
+
+
+def test_the_advice_after_a_scale_skips_no_version_that_served_before_a_promotion():
+    shop = after_a_canary()
+    shop.do(SteerRollout(app=SHOP, wish=Steering.FINISH))
+    shop.do(ScaleService(service=ServiceKey(*SHOP, "worker"), replicas=7))
+    assert shop.toy.do(UndoRelease(app=SHOP)).details[-1] == (
+        "only replicas were undone, the version stays: `orbctl undo shop SERVICE` goes back from it"
+    )
+    shop.undo("api")
+    assert shop.running() == {"app:v2", "api:2", "worker:2"}
 
 
 def test_an_undo_after_a_dropped_canary_reverts_the_change_before_it():
