@@ -6,6 +6,7 @@ gRPC reports `UNAVAILABLE` for a wrong address, an expired certificate and an un
 import asyncio
 import datetime as dt
 import os
+import socket
 import ssl
 from contextlib import suppress
 from typing import Final, NamedTuple
@@ -21,6 +22,7 @@ PROBE_S: Final = 1.0
 ANSWER_BYTES: Final = 1
 """Enough to detect a refused certificate, which TLS 1.3 reports after the handshake."""
 CHECK_CONTEXT: Final = "check the context: `orbctl context list` shows all"
+CHECK_NAME: Final = "check the name and the DNS servers of this machine, or use /etc/hosts"
 CHECK_SERVER: Final = "check whether it runs: `orbctl dev status` shows a local cluster"
 
 
@@ -49,6 +51,7 @@ UNTIMELY: Final = Finding(
     "check the clocks of the servers and of the machine with the CA, and that `ca.pem` of the "
     "servers has not expired",
 )
+SLOW_NAME: Final = Finding(f"DNS does not find its name within {PROBE_S:.0f} s", CHECK_NAME)
 
 
 async def diagnose(context: Context) -> Causes:
@@ -117,8 +120,10 @@ def _tls(credentials: Credentials) -> ssl.SSLContext:
 async def _probe(address: str, tls: ssl.SSLContext, refused: Finding) -> Finding:
     """The problem at one address, in a few words; *refused* if it rejects our certificate."""
     host, _, port = address.rpartition(":")
+    is_found = False
     try:
         async with asyncio.timeout(PROBE_S):
+            is_found = bool(await asyncio.get_running_loop().getaddrinfo(host.strip("[]"), None))
             reader, writer = await asyncio.open_connection(
                 host.strip("[]"), int(port), ssl=tls, server_hostname=SERVER_DNS_NAME
             )
@@ -127,7 +132,7 @@ async def _probe(address: str, tls: ssl.SSLContext, refused: Finding) -> Finding
             finally:
                 writer.transport.abort()
     except TimeoutError:
-        return Finding(f"no answer within {PROBE_S:.0f} s")
+        return Finding(f"no answer within {PROBE_S:.0f} s") if is_found else SLOW_NAME
     except ssl.SSLCertVerificationError as error:
         if dates := out_of_date(error):
             why, remedy = dates
@@ -140,10 +145,16 @@ async def _probe(address: str, tls: ssl.SSLContext, refused: Finding) -> Finding
         why = f"TLS failed: {reason} (check that the server uses the same CA)"
         return Finding(why, CHECK_CONTEXT)
     except OSError as error:
-        return Finding(os.strerror(error.errno) if error.errno else str(error))
+        return _why_no_connection(error)
     if not has_answered:
         return refused
     return Finding("it is reachable, but did not answer in time")
+
+
+def _why_no_connection(error: OSError) -> Finding:
+    if isinstance(error, socket.gaierror):
+        return Finding(f"its name cannot be resolved: {error.strerror}", CHECK_NAME)
+    return Finding(os.strerror(error.errno) if error.errno else str(error))
 
 
 async def _answers(reader: asyncio.StreamReader) -> bool:

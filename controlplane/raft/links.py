@@ -241,7 +241,7 @@ def cause_of(error: Exception, context: ssl.SSLContext | None = None) -> str:
         case ConnectionRefusedError():
             return "nothing listens there"
         case TimeoutError():
-            return "it does not answer: check that it runs and that firewalls allow the port"
+            return "it does not answer: check that it runs, that firewalls allow the port, and DNS"
         case OSError():
             return error.strerror or str(error)
         case _:

@@ -546,3 +546,22 @@ def test_status_says_that_a_cluster_needs_a_node(orbctl, cluster):
     cluster.status = a_status(nodes={"total": 0}, problems=())
     last = "Nothing can run without a node: start `orb-agent` on a machine."
     assert orbctl("status").stdout.splitlines()[-1] == last
+
+
+@pytest.mark.parametrize(
+    ("error", "why"),
+    [
+        (socket.gaierror(socket.EAI_NONAME, "not known"), "its name cannot be resolved: not known"),
+        (TimeoutError(), "DNS does not find its name within 1 s"),
+    ],
+)
+def test_dns_is_named_if_it_does_not_find_a_server(certificates, monkeypatch, error, why):
+    def look_up(*_):
+        raise error
+
+    monkeypatch.setattr(socket, "getaddrinfo", look_up)
+    context = Context(name="c", servers=("s1:7400",), certificates=certificates["user"].ca.parent)
+    assert asyncio.run(diagnose(context)) == Causes(
+        f"no server of the context 'c' can be reached\n  s1:7400: {why}",
+        "check the name and the DNS servers of this machine, or use /etc/hosts",
+    )
