@@ -56,6 +56,7 @@ def paths_in_doubt(state: State, facts: NodeFacts, now: Claim) -> tuple[str, ...
     specs = (state.services[owner].spec for owner in owners if owner in state.services)
     tasks = [spec.task for spec in specs if not spec.is_global]
     created = {one.source for task in tasks for one in task.container.mounts if _may_have_data(one)}
+    created.update(one.path for one in known.unused_folders)  # as of an app that is down
     # With `create_host_path: false`, a database would still start on an empty mount point.
     return tuple(sorted(created.union(*map(main_folders, tasks))))
 

@@ -1,6 +1,7 @@
 """Records the bound folders of databases that a release, scaling or `down` has left unused.
 
-The records only serve warnings: nobody must take such a node for empty. They lead no task anywhere.
+Nobody must take such a node for empty, and a machine that replaces it must not create the folders.
+The records lead no task anywhere.
 """
 
 from collections.abc import Iterable, Iterator

@@ -13,6 +13,7 @@ from controlplane.dispatcher.replaced_machines import (
     paths_in_doubt,
 )
 from controlplane.state import indexes
+from controlplane.state.records import UnusedFolder
 from controlplane.state.tables import Node, State
 from orb.lifecycle import NodeStatus, TaskState
 from orb.spec import Mount, MountKind
@@ -99,6 +100,13 @@ def test_bound_folders_are_in_doubt_with_another_folder_or_without_a_volume() ->
 
     indexes.put_replica(state, replace(replica, bound=None))
     assert paths_in_doubt(state, bare, Claim("bbbb-2222", "")) == ()
+
+
+def test_the_folder_of_a_database_that_is_down_is_in_doubt_too() -> None:
+    left = UnusedFolder(environment="default", app="shop", path="/srv/db")
+    state = a_state_with(replace(a_node_of(FIRST), unused_folders=(left,)))
+    assert paths_in_doubt(state, some_facts("n1"), Claim(FIRST, "")) == ()
+    assert paths_in_doubt(state, some_facts("n1"), Claim("bbbb-2222", "")) == ("/srv/db",)
 
 
 def a_service_that_binds(source: str, target: str, *, creates: bool = True) -> State:
