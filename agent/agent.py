@@ -15,6 +15,7 @@ from agent.images import DAYS_UNUSED, Images
 from agent.link import Dial
 from agent.log_forwarding import Tasks
 from agent.metrics.gauge import Gauge, Newest, NoGauge, measure
+from agent.named_servers import Prober
 from agent.network.base import Network, NoNetwork
 from agent.network.mesh_base import Meshing, NoMeshing
 from agent.partials import Partials
@@ -24,6 +25,7 @@ from agent.runtime.base import Facts, Runtime, RuntimeFailure
 from agent.runtime.blocks import Blocks
 from agent.runtime.former_volumes import FormerVolumes
 from agent.runtime.task_ports import TaskPorts
+from agent.server_names import ServerNames
 from agent.session import Session
 from agent.session_parts import SessionParts
 from agent.store import Store
@@ -61,6 +63,7 @@ class AgentParts:
     addresses: Sequence[str]
     """The servers, as `host:port`."""
     dial: Dial
+    names: ServerNames | None = None
     clock: Clock
     chance: Random
     runtime: Runtime
@@ -122,6 +125,8 @@ class Agent:
             SessionParts(
                 addresses=parts.addresses,
                 dial=parts.dial,
+                names=parts.names,
+                probe=Prober(parts.names),
                 clock=parts.clock,
                 chance=parts.chance,
                 machine=self._machine,

@@ -33,6 +33,7 @@ from agent.metrics.node import NodeReader
 from agent.metrics.tasks import TaskReader
 from agent.network.addresses import announced_address, ip_of, sending_addresses
 from agent.network.setup import Made, leave
+from agent.own_place import own_place
 from agent.pid_sidecars import stop_listed
 from agent.previous_runtime import previous_runtime, remember
 from agent.reporter import Reporter
@@ -44,6 +45,7 @@ from agent.runtime.processes.folder import check_not_copied
 from agent.runtime.small_disks import EngineDisks, SmallDisks
 from agent.runtime.task_files import memory_folder
 from agent.runtime_choice import chance, choose_runtime, cluster_of, owner_of, places_of
+from agent.server_names import ServerNames
 from agent.store import DiskStore, Store
 from orb import log_output, logs, telemetry
 from orb.clock import Clock, SystemClock
@@ -187,8 +189,8 @@ async def _serve(config: AgentConfig) -> Collection[str]:
     clock = SystemClock()
     manager = ServiceManager(os.environ)
     _stop_on_signals(manager)
-    address = _own_address(config)
-    ip, reporter, kept = ip_of(address), Reporter(), KeptAddress(config.data)
+    names, reporter, kept = ServerNames(config.data), Reporter(), KeptAddress(config.data)
+    address, ip = await own_place(config.address, config.servers, names)
     find, lost = partial(_own_ip, config), lost_addresses()
     is_engine_here = config.docker_host.startswith("unix:")
     may_have_engine = is_engine_here and config.runtime in {RuntimeKind.AUTO, RuntimeKind.DOCKER}
@@ -207,7 +209,7 @@ async def _serve(config: AgentConfig) -> Collection[str]:
         of_setup = missing() or kept.trouble or made.trouble(ip) or places.trouble()
         return "; also, ".join(filter(None, (of_setup, made.task_ports.trouble, parts.remark())))
 
-    agent = Agent(replace(parts, remark=remark))
+    agent = Agent(replace(parts, remark=remark, names=names))
     kept.remember(ip, has_engine=has_engine)
     remember(config.data, runtime.name)
     log.info("starts", node=config.name, runtime=runtime.name, address=address)

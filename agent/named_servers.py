@@ -9,44 +9,33 @@ import asyncio
 import socket
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from contextlib import suppress
-from functools import partial
 from typing import Final
 
-from agent.runtime.lookups import Lookups
+from agent.server_names import ServerNames, host_of
 from orb.concurrency import run_until_first_ends
 
 PROBE_SECONDS: Final = 4.0
 """The timeout of a probe; a session waits as long for its connection."""
 HEAD_START_SECONDS: Final = 1.0
 """How long the search waits for a probe, unless the last one failed. The probe then goes on."""
-LOOK_UP_SECONDS: Final = 0.75
-"""A name that takes longer is probed at its last addresses. If a DNS server is silent, the C
-library waits 5 s for it at each lookup."""
 UNREACHED_MAX: Final = 16
 """Servers that are reported as unreached; the oldest is dropped."""
 
 Probe = Callable[[str], Awaitable[bool]]
 """Whether a `host:port` accepts connections."""
-_Place = tuple[int, tuple[object, ...]]
-"""The family and the address of a socket."""
 
 
 class Prober:
     """Probes without TLS, which would be work for a leader that thousands of agents look for."""
 
-    def __init__(self) -> None:
-        self._lookups = Lookups[None]()  # a silent DNS server holds up no other work
-        self._found: dict[str, Sequence[_Place]] = {}
-        """The results of the last lookups, also of those that ended too late for their probe."""
+    def __init__(self, names: ServerNames | None = None) -> None:
+        self._names = names or ServerNames()
 
     async def __call__(self, address: str) -> bool:
         """Whether a `host:port` accepts connections."""
-        with suppress(TimeoutError):
-            async with asyncio.timeout(LOOK_UP_SECONDS if address in self._found else None):
-                await self._lookups.result(address, partial(self._look_up, address))
-        places = self._found.get(address, ())
+        ips, port = await self._names.ips(host_of(address)), address.rpartition(":")[2]
         async with asyncio.TaskGroup() as group:
-            attempts = [group.create_task(_accepts(*place)) for place in places]
+            attempts = [group.create_task(_accepts(ip, port)) for ip in ips]
             for attempt in asyncio.as_completed(attempts):
                 if await attempt:
                     for other in attempts:
@@ -54,24 +43,13 @@ class Prober:
                     return True
         return False
 
-    def _look_up(self, address: str) -> None:
-        self._found[address] = _places(address)
 
-
-def _places(address: str) -> Sequence[_Place]:
-    host, _, port = address.rpartition(":")
-    try:
-        found = socket.getaddrinfo(host.strip("[]"), int(port), type=socket.SOCK_STREAM)
-    except (OSError, ValueError):
-        return ()
-    return [(family, target) for family, _, _, _, target in found]
-
-
-async def _accepts(family: int, target: tuple[object, ...]) -> bool:
-    with suppress(OSError), socket.socket(family) as connection:
+async def _accepts(ip: str, port: str) -> bool:
+    family = socket.AF_INET6 if ":" in ip else socket.AF_INET
+    with suppress(OSError, ValueError, OverflowError), socket.socket(family) as connection:
         connection.setblocking(False)  # noqa: FBT003 - it takes no keyword
         async with asyncio.timeout(PROBE_SECONDS):
-            await asyncio.get_running_loop().sock_connect(connection, target)
+            await asyncio.get_running_loop().sock_connect(connection, (ip, int(port)))
         return True
     return False
 

@@ -139,7 +139,8 @@ class Session:
         link, begun = None, self._parts.clock.monotonic()
         self._refused = self._is_off = False
         try:
-            link = self._parts.dial(address)
+            names = self._parts.names
+            link = self._parts.dial(await names.target(address) if names else address)
             await self._exchange(link, address)
             self._patience.failed()
             self._note_failure(address, "it closed the session")
@@ -244,6 +245,8 @@ class Session:
                 self._warned_at = -WARN_EVERY_MS / 1000
             raise
         self._wait_max_ms = RETRY_MAX_MS
+        if self._parts.names is not None:
+            self._parts.names.learn(one for one in welcome.servers if one not in self._told)
         self._told = tuple(welcome.servers) or self._told
         self._parts.former_volumes.add(welcome.lost_volumes, is_reinstalled=is_new)
 

@@ -18,6 +18,7 @@ from agent.runtime.base import Runtime
 from agent.runtime.blocks import Blocks
 from agent.runtime.former_volumes import FormerVolumes
 from agent.runtime.task_ports import TaskPorts
+from agent.server_names import ServerNames
 from orb.clock import Clock
 from orb.ids import TaskId
 from orb.work import Assignment, NodeFacts, Usage
@@ -69,6 +70,8 @@ class SessionParts:
     duties: Duties
     network: Network
     probe: Probe = field(default_factory=Prober)
+    names: ServerNames | None = None
+    """The last addresses of the servers; None: *dial* always gets their names."""
     cluster: Cluster = field(default_factory=MemoryCluster)
     former_volumes: FormerVolumes = field(default_factory=FormerVolumes)
     blocks: Blocks = field(default_factory=Blocks)

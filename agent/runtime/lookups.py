@@ -25,12 +25,16 @@ class Lookups(Generic[_T]):
         """Whether a lookup with this *key* still runs after its time limit."""
         return key in self._deadlines and asyncio.get_running_loop().time() >= self._deadlines[key]
 
-    async def result(self, key: Hashable, work: Callable[[], _T]) -> _T:
-        """The result of *work*, or of a running lookup with the same *key*. Raises TimeoutError."""
+    def begin(self, key: Hashable, work: Callable[[], _T]) -> None:
+        """Start *work*, unless a lookup with the same *key* runs."""
         if key not in self._looking:
             self._looking[key] = _in_thread(work)
             self._deadlines[key] = asyncio.get_running_loop().time() + SECONDS_MAX
             self._looking[key].add_done_callback(lambda _: self._forget(key))
+
+    async def result(self, key: Hashable, work: Callable[[], _T]) -> _T:
+        """The result of *work*, or of a running lookup with the same *key*. Raises TimeoutError."""
+        self.begin(key, work)
         async with asyncio.timeout(SECONDS_MAX):
             return await asyncio.shield(self._looking[key])
 

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 import pytest
 
-from agent import named_servers
+from agent import server_names
 from agent.link import LinkBroken
 from agent.named_servers import PROBE_SECONDS, Prober
 from agent.session import QUICK_TRIES_MAX
@@ -135,7 +135,7 @@ async def test_a_name_that_is_slow_to_look_up_is_probed_where_it_was_last(
         return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", ("127.0.0.1", port))]
 
     monkeypatch.setattr(socket, "getaddrinfo", look_up)
-    monkeypatch.setattr(named_servers, "LOOK_UP_SECONDS", 0.0)
+    monkeypatch.setattr(server_names, "LOOK_UP_SECONDS", 0.0)
     probe = Prober()
     with socket.socket() as listener:
         listener.bind(("127.0.0.1", 0))
