@@ -124,6 +124,8 @@ class ImageCleanup:
         self._unused_ms = max(FRESH_MS, days * DAY_MS)
         self._low_share = low_share
         self._answer: asyncio.Future[Sequence[str]] | None = None
+        self.further_names: Callable[[str], Sequence[str]] = lambda _: ()
+        """The names that Orb has given an image besides that in the ledger."""
 
     async def run(self) -> None:
         """Clean up periodically until cancelled."""
@@ -143,12 +145,13 @@ class ImageCleanup:
         """Remove all images that are due. Raises RuntimeFailure."""
         unneeded = await self._unneeded()
         old = await self._old(unneeded) if unneeded else []
-        for pin in await self._unshared([image.pin for image in old]):
+        for pin in await self._unshared(await self._unneeded_by_id(old)):
             image = self._ledger.images.get(pin)
             if image is None or image not in old:  # a task has needed it in the meantime
                 continue
             try:
-                is_gone = await self._store.remove(pin, image.name)
+                names = (*self.further_names(pin), image.name)
+                is_gone = any([await self._store.remove(pin, name) for name in names])
             except RuntimeFailure as failure:
                 log.debug("an old image could not be removed", image=image.name, why=str(failure))
                 continue
@@ -164,6 +167,18 @@ class ImageCleanup:
         before = self._clock.now() - age_ms
         images = filter(None, map(self._ledger.images.get, pins))
         return [image for image in images if image.needed_at <= before]
+
+    async def _unneeded_by_id(self, images: Sequence[Brought]) -> Sequence[str]:
+        """The pins of those that no kept release needs by their ID either. A pulled image is not
+        sent again if a release has it as a build, so the ledger lacks that ID."""
+        found = {one.pin: await self._identity(one.pin) for one in images}
+        identities = {pin: one for pin, one in found.items() if one not in {"", pin}}
+        asked = sorted({*identities.values()})[:ASKED_MAX]
+        if (unneeded := await self._ask(asked) if asked else set()) is None:
+            return ()
+        kept = [pin for pin, one in identities.items() if one not in unneeded]
+        await self._ledger.all_needed(kept, self._clock.now())
+        return [pin for pin in found if pin not in kept]
 
     async def _unshared(self, unneeded: Sequence[str]) -> Sequence[str]:
         """Those of the pins whose image no other pin keeps. One image has several if it is in two

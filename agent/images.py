@@ -9,6 +9,7 @@ from typing import Final
 
 from agent.image_cleanup import LOOK_EVERY_SECONDS, ImageCleanup, ImageLedger
 from agent.partials import Partials
+from agent.received_names import ReceivedNames
 from agent.received_tags import ReceivedTags
 from agent.receiving import Receiving, name_for
 from agent.registry_answers import RegistryAnswers
@@ -86,7 +87,10 @@ class Images:
         self._outbox: list[pb.AgentMessage] = []
         self._ledger = ImageLedger(partials.folder)
         self._tags = ReceivedTags(self._ledger, partials.folder)
+        self._names = ReceivedNames(self._ledger, partials.folder)
         self._cleanup = store and ImageCleanup(store, self._ledger, clock, self._put, days)
+        if self._cleanup:
+            self._cleanup.further_names = self._names.further
         self._group = asyncio.TaskGroup()
 
     async def run(self) -> None:
@@ -330,7 +334,7 @@ class Images:
         if question.pin:
             if identity := await store.identity(question.pin):
                 found.pin, found.identity = question.pin, identity
-                await self._name_again(store, question.pin, question.image)
+                await self._names.give(store, question.pin, question.image)
             elif is_identity(question.pin):
                 found.partial_bytes = self._partials.size(question.pin)
                 found.free_bytes = self._partials.free_bytes()
@@ -339,19 +343,9 @@ class Images:
             found.pin = await store.in_registry(question.image, login)
         else:
             found.pin, found.platform = await store.find(question.image, question.platform)
-            found.received = self._is_received_as(found.pin, question.image)
+            found.received = self._names.is_given(found.pin, question.image)
         if question.image and is_identity(found.pin):  # its first task may start much later
             await store.reserve(found.pin, question.image)
-
-    def _is_received_as(self, pin: str, image: str) -> bool:
-        brought = self._ledger.images.get(pin)
-        return brought is not None and brought.name == with_tag(image)
-
-    async def _name_again(self, store: ImageStore, pin: str, image: str) -> None:
-        """Give a received image its name back when it is deployed again, as a transfer would. An
-        `apply` from a machine without the image takes what the name means on the nodes."""
-        if image and self._is_received_as(pin, image):
-            await store.tag(pin, with_tag(image))
 
     async def _login(self, task: TaskId, host: str) -> tuple[Login | None, str]:
         """The credentials for the registry, and their digest. Waits until a server answers. Raises

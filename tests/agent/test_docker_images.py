@@ -327,6 +327,15 @@ def test_an_image_is_removed_however_its_name_is_written(name: str, *, is_remove
     assert ("app:1" not in engine.images) == is_removed
 
 
+def test_the_digest_of_another_repository_stays() -> None:
+    engine, digests = Loading({}), ["mine@sha256:1", "theirs@sha256:1"]
+    engine.images = {one: {"Id": "sha256:2", "RepoDigests": digests} for one in digests}
+
+    run(Images(engine).remove(digests[0], "mine:1@sha256:1"))
+
+    assert list(engine.images) == digests[1:]
+
+
 class BehindFirewall(Loading):
     """An engine whose questions to registries are dropped."""
 

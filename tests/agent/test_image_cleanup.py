@@ -253,3 +253,26 @@ def test_a_damaged_image_does_not_keep_the_others_but_a_silent_engine_does(
 
     monkeypatch.setattr(bench.store, "identity", identity)
     story(bench, tell)
+
+
+@pytest.mark.parametrize("answers", [True, False])
+def test_a_pulled_image_stays_while_a_release_needs_it_by_its_id(tmp_path, answers):
+    pin = f"reg/app@sha256:{'a' * 64}"
+
+    async def tell(bench):
+        def ask(message):
+            if answers or bench.theirs not in message.held_images.pins:
+                bench.tell(message)
+
+        bench.needed.update({bench.theirs, bench.old, bench.new})
+        bench.store.names[pin], bench.cleanup._tell = bench.theirs, ask
+        bench.ledger.brought(pin, pin, LoopClock().now())
+        await asyncio.sleep(7 * DAY_MS / 1000)
+        await bench.cleanup.clean()
+        assert bench.left == [OLD, NEW, THEIRS]
+        bench.needed.remove(bench.theirs)
+        await asyncio.sleep(7 * DAY_MS / 1000)
+        await bench.cleanup.clean()
+        assert bench.left == ([OLD, NEW] if answers else [OLD, NEW, THEIRS])
+
+    story(Bench(tmp_path, needed=set()), tell)

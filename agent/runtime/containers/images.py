@@ -27,6 +27,7 @@ from orb.images import (
     RECEIVED,
     Login,
     digest_in,
+    full_name,
     is_identity,
     is_same_name,
     pinned_name,
@@ -259,8 +260,9 @@ class Images:
             raise RuntimeFailure("a container is made of it")
         ours = [tag for tag in tags if _is_ours(tag, pin) or is_same_name(tag, name)]
         if len(ours) == len(tags):
-            ours += found.get("RepoDigests") or ()
-            ours = ours or [identity]
+            digests, own = found.get("RepoDigests") or (), {*map(full_name, (pin, name, *tags))}
+            ours += [one for one in digests if full_name(one) in own]
+            ours = ours or ([] if digests else [identity])
         for reference in ours:
             with suppress(docker.errors.NotFound):  # already removed with the previous one
                 await self._engine.change(api.remove_image, reference)
