@@ -33,7 +33,7 @@ from agent.metrics.node import NodeReader
 from agent.metrics.tasks import TaskReader
 from agent.network.addresses import announced_address, ip_of, sending_addresses
 from agent.network.setup import Made, leave
-from agent.own_place import own_place
+from agent.own_place import own_place, until_corrected
 from agent.pid_sidecars import stop_listed
 from agent.previous_runtime import previous_runtime, remember
 from agent.reporter import Reporter
@@ -227,7 +227,7 @@ async def _serve(config: AgentConfig) -> Collection[str]:
         changed = (
             kept.until_usable(find, clock) if kept.trouble else until_changed(ip, find, clock, lost)
         )
-        await run_until_first_ends(run(), changed)
+        await run_until_first_ends(until_corrected(ip, find, names, clock), run(), changed)
         return lost
     finally:
         await runtime.close()

@@ -36,10 +36,12 @@ class ServerNames:
 
     def __init__(self, data: Path | None = None) -> None:
         self._file = None if data is None else data / FILE
-        self._found = _read(self._file)
+        self._found = self._first = _read(self._file)
         self._lookups, self._writing = Lookups[bool](), Lock()
         self._is_in_use = False
         """Whether the last lookup has needed a kept answer."""
+        self.was_used = False
+        """Whether any has."""
 
     def learn(self, addresses: Iterable[str]) -> None:
         """Look the names in these `host:port` up in the background."""
@@ -64,6 +66,7 @@ class ServerNames:
         if kept and not self._is_in_use:
             log.warning("DNS is slow or fails: the agent uses its last answer", name=host)
         self._is_in_use = bool(kept)
+        self.was_used |= self._is_in_use
         return kept
 
     async def target(self, address: str) -> str:
@@ -73,6 +76,12 @@ class ServerNames:
         if not any(":" in ip for ip in ips):
             return "ipv4:" + ",".join(f"{ip}:{port}" for ip in ips) if ips else address
         return "ipv6:" + ",".join(f"[{'' if ':' in ip else '::ffff:'}{ip}]:{port}" for ip in ips)
+
+    async def renew(self) -> bool:
+        """Look all names up. Return whether the next agent would start with other answers."""
+        await asyncio.gather(*(self._answers(host, None) for host in self._found))
+        stored = await asyncio.to_thread(_read, self._file)
+        return any({*stored.get(host, ())} != {*ips} for host, ips in self._first.items())
 
     async def _answers(self, host: str, seconds: float | None) -> bool:
         with suppress(TimeoutError):

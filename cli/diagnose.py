@@ -8,7 +8,9 @@ import datetime as dt
 import os
 import socket
 import ssl
+from collections.abc import Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Final, NamedTuple
 
 from cli.contexts import Context
@@ -73,7 +75,7 @@ async def diagnose(context: Context) -> Causes:
         f"  {server}: {found.why}" for server, found in zip(context.servers, findings, strict=True)
     ]
     message = "\n".join([f"no server of the context {context.name!r} can be reached", *lines])
-    remedies = [found.remedy for found in findings if found.remedy]
+    remedies = sorted((one.remedy for one in findings if one.remedy), key=CHECK_NAME.__eq__)
     return Causes(message, remedies[0] if remedies else CHECK_SERVER)
 
 
@@ -123,10 +125,10 @@ async def _probe(address: str, tls: ssl.SSLContext, refused: Finding) -> Finding
     is_found = False
     try:
         async with asyncio.timeout(PROBE_S):
-            is_found = bool(await asyncio.get_running_loop().getaddrinfo(host.strip("[]"), None))
-            reader, writer = await asyncio.open_connection(
-                host.strip("[]"), int(port), ssl=tls, server_hostname=SERVER_DNS_NAME
-            )
+            loop = asyncio.get_running_loop()
+            places = await loop.getaddrinfo(host.strip("[]"), None, type=socket.SOCK_STREAM)
+            is_found = True
+            reader, writer = await _connect([str(one[4][0]) for one in places], int(port), tls)
             try:
                 has_answered = await _answers(reader)
             finally:
@@ -149,6 +151,20 @@ async def _probe(address: str, tls: ssl.SSLContext, refused: Finding) -> Finding
     if not has_answered:
         return refused
     return Finding("it is reachable, but did not answer in time")
+
+
+async def _connect(
+    ips: Sequence[str], port: int, tls: ssl.SSLContext
+) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    """Connect to the first address that accepts. Raises OSError."""
+    connect = partial(asyncio.open_connection, port=port, ssl=tls, server_hostname=SERVER_DNS_NAME)
+    for ip in ips[:-1]:
+        try:
+            return await connect(ip)
+        except OSError as error:
+            if isinstance(error, ssl.SSLError):
+                raise
+    return await connect(ips[-1])
 
 
 def _why_no_connection(error: OSError) -> Finding:

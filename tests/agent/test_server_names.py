@@ -4,6 +4,7 @@ import asyncio
 import socket
 import threading
 from dataclasses import replace
+from types import SimpleNamespace
 
 import grpc
 import pytest
@@ -11,12 +12,13 @@ import pytest
 from agent import own_place as places
 from agent import server_names
 from agent.link import LinkBroken
-from agent.own_place import own_place
+from agent.own_place import own_place, until_corrected
 from agent.server_names import FILE, NAMES_MAX, ServerNames
 from orb.config_kinds import Address
 from orb.errors import NotFound
 from orb.v1 import agent_pb2 as pb
 from tests.agent.test_session import with_bench
+from tests.virtual_time import LoopClock, run
 
 
 class Dns:
@@ -123,12 +125,53 @@ async def test_an_agent_finds_its_address_with_the_last_answers(dns, monkeypatch
     assert asked == [Address(f"192.0.2.{last}", 7400) for last in (1, 7, 2, 3)]
 
 
-async def test_an_address_that_the_machine_has_lost_is_not_taken(dns):
-    dns.hosts["n1"], names = ("192.0.2.9",), ServerNames()
+async def test_the_name_of_a_router_keeps_its_address_while_dns_fails(dns):
+    dns.hosts["n1"], names, servers = ("192.0.2.9",), ServerNames(), [Address("127.0.0.1", 7400)]
     await names.ips("n1")
     dns.break_down("fails")
-    with pytest.raises(NotFound, match="own address n1 is not known"):
-        await own_place("n1", [Address("127.0.0.1", 7400)], names)
+    assert await own_place("n1", servers, names) == ("n1", "192.0.2.9")
+    with pytest.raises(NotFound, match="own address n2 is not known"):
+        await own_place("n2", servers, names)
+
+
+@pytest.mark.parametrize(
+    ("was_used", "now", "is_renewed", "starts_again"),
+    [
+        (True, "192.0.2.2", True, True),
+        (True, "192.0.2.1", True, False),
+        (True, "127.0.0.1", True, False),
+        (True, "192.0.2.2", False, False),  # the next agent would do the same
+        (False, "192.0.2.2", True, False),
+    ],
+)
+def test_an_agent_starts_again_if_the_last_answers_were_wrong(
+    monkeypatch, was_used, now, is_renewed, starts_again
+):
+    def find():
+        if (answer := next(answers)) is None:
+            raise NotFound("DNS fails")
+        return answer
+
+    async def at_once(call):
+        return call()
+
+    async def story():
+        names = SimpleNamespace(was_used=was_used, renew=lambda: at_once(lambda: is_renewed))
+        waiting = asyncio.ensure_future(until_corrected("192.0.2.1", find, names, LoopClock()))
+        await asyncio.sleep(600)
+        assert waiting.done() is starts_again
+        waiting.cancel()
+
+    answers = iter([None, None, now])
+    monkeypatch.setattr(asyncio, "to_thread", at_once)
+    run(story())
+
+
+@pytest.mark.parametrize("ip", ["127.0.0.1", "127.0.0.9"])
+async def test_a_renewal_tells_whether_the_stored_answers_have_changed(dns, tmp_path, ip):
+    await ServerNames(tmp_path).ips("s1")
+    dns.hosts["s1"] = (ip,)
+    assert await ServerNames(tmp_path).renew() is (ip != "127.0.0.1")
 
 
 def test_a_session_learns_the_names_of_all_servers_and_dials_their_targets():

@@ -19,7 +19,7 @@ from click.testing import CliRunner
 from cli.channels import PATIENCE_S, Channels
 from cli.client import Client
 from cli.contexts import Context, save
-from cli.diagnose import UNTIMELY, Causes, diagnose
+from cli.diagnose import CHECK_CONTEXT, UNTIMELY, Causes, diagnose
 from cli.main import main
 from cli.queries import LogQuery, Query
 from controlplane.raft.links import cause_of
@@ -556,7 +556,7 @@ def test_status_says_that_a_cluster_needs_a_node(orbctl, cluster):
     ],
 )
 def test_dns_is_named_if_it_does_not_find_a_server(certificates, monkeypatch, error, why):
-    def look_up(*_):
+    def look_up(*_, **__):
         raise error
 
     monkeypatch.setattr(socket, "getaddrinfo", look_up)
@@ -565,3 +565,21 @@ def test_dns_is_named_if_it_does_not_find_a_server(certificates, monkeypatch, er
         f"no server of the context 'c' can be reached\n  s1:7400: {why}",
         "check the name and the DNS servers of this machine, or use /etc/hosts",
     )
+
+
+def test_a_name_is_looked_up_once_and_a_lost_one_hides_no_other_remedy(
+    server, tmp_path, monkeypatch
+):
+    def look_up(host, *more, **options):
+        asked.append(host)
+        if host == "gone":
+            raise socket.gaierror(socket.EAI_NONAME, "not known")
+        return [one for ip in ("127.0.0.2", "127.0.0.1") for one in real(ip, *more, **options)]
+
+    asked, real, port = [], socket.getaddrinfo, server.address.rpartition(":")[2]
+    Authority.create("other").issue(Identity("user", "ann"), tmp_path / "ann")
+    monkeypatch.setattr(socket, "getaddrinfo", look_up)
+    monkeypatch.setattr("cli.diagnose.PROBE_S", 30)
+    context = Context(name="c", servers=("gone:1", f"s1:{port}"), certificates=tmp_path / "ann")
+    remedy = asyncio.run(diagnose(context)).remedy
+    assert (remedy, sorted(asked)) == (CHECK_CONTEXT, ["gone", "s1"])
