@@ -42,6 +42,7 @@ from agent.runtime.containers.sent_signals import SentSignal
 from agent.runtime.firewall import Firewall
 from agent.runtime.former_volumes import FormerVolumes
 from agent.runtime.processes.folder import check_not_copied
+from agent.runtime.programs import with_system_folders
 from agent.runtime.small_disks import EngineDisks, SmallDisks
 from agent.runtime.task_files import memory_folder
 from agent.runtime_choice import chance, choose_runtime, cluster_of, owner_of, places_of
@@ -71,6 +72,7 @@ log = Logger("main")
 
 def main() -> None:
     """Run the agent with the process's arguments and environment."""
+    os.environ["PATH"] = with_system_folders(os.environ.get("PATH", ""))
     words = sys.argv[1:]
     verb = words[0] if words[:1] in ([LEAVE], [CHANGE_CLUSTER]) else ""
     try:

@@ -7,7 +7,7 @@ import shutil
 from collections import deque
 from typing import Any, Final, Protocol
 
-from agent.runtime.programs import kill_program
+from agent.runtime.programs import kill_program, with_system_folders
 
 SECONDS: Final = 20.0
 """The time limit of a program. A table with 10,000 services takes less than one second."""
@@ -15,7 +15,6 @@ SAID_MAX: Final = 300
 """The length limit of an error message; `nft` repeats the line that it rejects."""
 RECENT_MAX: Final = 1_000
 """How many of its last processes `SystemCommands` remembers."""
-PATHS: Final = "/usr/local/sbin:/usr/sbin:/sbin:/usr/local/bin:/usr/bin:/bin"
 
 
 class MeshFailure(Exception):
@@ -76,7 +75,7 @@ class SystemCommands:
         return said.decode(errors="replace")
 
     def _path(self, program: str) -> str | None:
-        return shutil.which(program, path=f"{os.environ.get('PATH', '')}:{PATHS}")
+        return shutil.which(program, path=with_system_folders(os.environ.get("PATH", "")))
 
 
 def parsed(said: str) -> Any:

@@ -154,7 +154,7 @@ async def _set_peers(card: str, changes: Sequence[tuple[str, ...]], commands: Co
 async def _set_own(card: str, folder: Path, port: int, commands: Commands) -> None:
     """Set the private key and the port. Since Ubuntu 25.04, AppArmor lets `wg` open files only in
     /etc/wireguard, so it then gets the key as its input. Raises MeshFailure."""
-    key = folder / KEY_FILE
+    key = _key_file(folder)
     words = ("wg", "set", card, "listen-port", str(port), "private-key")
     try:
         await commands.run(*words, str(key))
@@ -216,3 +216,8 @@ def endpoint(peer: Peer) -> str:
 def join(address: IPv4Address | IPv6Address, port: int) -> str:
     """Format an endpoint: `192.0.2.1:51820` or `[2001:db8::1]:51820`."""
     return f"[{address}]:{port}" if isinstance(address, IPv6Address) else f"{address}:{port}"
+
+
+def _key_file(folder: Path) -> Path:
+    """The whole path of the private key: programs run in another folder than the agent."""
+    return folder.absolute() / KEY_FILE

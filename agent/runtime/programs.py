@@ -4,8 +4,17 @@ import asyncio
 import contextlib
 from asyncio.subprocess import Process
 from collections.abc import Sequence
+from typing import Final
 
 from agent.runtime.base import RuntimeFailure
+
+PATHS: Final = "/usr/local/sbin:/usr/sbin:/sbin:/usr/local/bin:/usr/bin:/bin"
+"""The folders of the machine's programs."""
+
+
+def with_system_folders(path: str) -> str:
+    """The search *path* with PATHS at its end. That of cron or `su` lacks the one of `iptables`."""
+    return ":".join(dict.fromkeys(f"{path}:{PATHS}".removeprefix(":").split(":")))
 
 
 async def run_program(words: Sequence[str], seconds: float, text: str = "") -> tuple[int, str]:

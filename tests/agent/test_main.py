@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from agent.folder_lock import is_locked, lock_folder
+from agent.main import main
 from orb.errors import Conflict
 from orb.tls import Authority, Identity
 
@@ -175,3 +176,15 @@ def test_leave_says_that_the_data_folder_may_be_the_wrong_one(
     first, second = (subprocess.check_output(command, text=True) for _ in range(2))
     assert first.startswith(f"tasks ended: 0; {tmp_path / 'data'} did not exist. ")
     assert second == "tasks ended: 0; nothing of the cluster runs on this machine now\n"
+
+
+@pytest.mark.parametrize(
+    ("given", "first"), [("/opt:/usr/bin", ["/opt", "/usr/bin"]), ("", ["/usr/local/sbin"])]
+)
+def test_the_agent_finds_iptables_with_the_search_path_of_cron(monkeypatch, given, first):
+    monkeypatch.setenv("PATH", given)
+    monkeypatch.setattr("sys.argv", ["orb-agent", "--help"])
+    with pytest.raises(SystemExit):
+        main()
+    folders = os.environ["PATH"].split(":")
+    assert (folders[: len(first)], folders.count("/usr/sbin")) == (first, 1)

@@ -24,7 +24,7 @@ from agent.network.proxy.held_sockets import GIVEN, HeldSockets
 from agent.network.proxy.lists import LISTS
 from agent.network.proxy.own_messages import OwnMessages
 from agent.network.proxy.socket import MasterSocket, Processes
-from agent.runtime.programs import kill_program
+from agent.runtime.programs import kill_program, with_system_folders
 
 FILE: Final = "haproxy.cfg"
 GOOD_FILE: Final = "haproxy.good.cfg"
@@ -47,7 +47,6 @@ ENDING_LOOKS: Final = 25
 CONNECTIONS_MAX: Final = 20_000
 _FOLLOWS: Final = re.compile("fatal|failed to start their listeners", re.IGNORECASE)
 """Errors that only follow from others."""
-PATHS: Final = "/usr/local/sbin:/usr/sbin:/sbin:/usr/local/bin:/usr/bin:/bin"
 
 
 class HaproxyProcess:
@@ -66,7 +65,7 @@ class HaproxyProcess:
     @property
     def program(self) -> str:
         """The path of HAProxy; empty: not installed."""
-        return shutil.which("haproxy", path=f"{os.environ.get('PATH', '')}:{PATHS}") or ""
+        return shutil.which("haproxy", path=with_system_folders(os.environ.get("PATH", ""))) or ""
 
     async def version(self) -> str:
         """The version, such as `2.6.12`; empty if there is no usable one."""

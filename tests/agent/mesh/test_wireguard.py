@@ -126,6 +126,17 @@ async def test_a_program_that_may_not_read_the_key_gets_it_as_its_input(tmp_path
     assert wg.told == [("listen-port", "51820", "private-key", "/dev/stdin", "private\n")]
 
 
+async def test_the_key_in_a_relative_folder_is_named_by_its_whole_path(tmp_path, monkeypatch):
+    class Wg(ConfinedWg):
+        async def run(self, *words, **_):
+            self.told += words[-1:] if words[1] == "set" else ()
+            return self.dump
+
+    monkeypatch.chdir(tmp_path)
+    await configure("card", a_plan(1), OWN, Path("mesh"), NOW, wg := Wg())
+    assert wg.told == [str(tmp_path / "mesh" / KEY_FILE)]
+
+
 async def test_a_key_that_the_agent_cannot_read_either_gives_the_error_of_the_program(
     tmp_path: Path,
 ) -> None:
