@@ -1,4 +1,4 @@
-# Orb: `make help` lists what can be made. Nothing here needs more than Python 3.11 and make.
+# Orb: `make help` lists what can be made. Nothing here needs more than Python 3.15 and make.
 PYTHON ?= python3
 VENV   ?= .venv
 BIN    := $(VENV)/bin
@@ -26,10 +26,10 @@ help: ## Show this list
 
 # ---- environments -----------------------------------------------------------------------------
 $(VENV)/bin/pip:
-	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || \
-	  { echo "Orb needs Python 3.11 or newer; this is $$($(PYTHON) --version 2>&1). Try: make PYTHON=python3.11 …"; exit 1; }
-	@$(PYTHON) -m venv $(VENV) || { echo "This Python has no venv. On Debian: apt-get install python3-venv"; exit 1; }
-	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --upgrade 'pip>=25.1'
+	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 15))' || \
+	  { echo "Orb needs Python 3.15 or newer; this is $$($(PYTHON) --version 2>&1). Try: make PYTHON=python3.15 …"; exit 1; }
+	@$(PYTHON) -m venv $(VENV) || { echo "This Python has no venv: see docs/install.md"; exit 1; }
+	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --upgrade 'pip>=26.3'
 
 $(VENV)/.installed: pyproject.toml | $(VENV)/bin/pip
 	@echo "Installing Orb into $(VENV) …"

@@ -55,7 +55,7 @@ async def _containers_run(config: AgentConfig) -> bool:
             api = await engine.connect()
             running = await engine.read(api.containers, filters={"label": label})
             return not all([await has_labels_of_image(each, engine, images) for each in running])
-    except (RuntimeFailure, TimeoutError, ValueError):  # `docker-host` may be no address now
+    except RuntimeFailure, TimeoutError, ValueError:  # `docker-host` may be no address now
         return bool(running)
     finally:
         await engine.close()

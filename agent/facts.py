@@ -214,7 +214,7 @@ class MachineFacts:
 def _saved(data: Path) -> _Answer | None:
     try:
         return msgspec.json.decode((data / FILE).read_bytes(), type=_Answer)
-    except (OSError, msgspec.DecodeError):
+    except OSError, msgspec.DecodeError:
         return None
 
 

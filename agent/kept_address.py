@@ -77,5 +77,5 @@ class KeptAddress:
     def _read(self) -> str:
         try:
             return str(ip_address(self._file.read_text().strip()))
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return ""

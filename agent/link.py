@@ -4,7 +4,7 @@ import asyncio
 import re
 from collections.abc import Callable, Iterable
 from pathlib import Path
-from typing import Final, Protocol, TypeVar, cast
+from typing import Final, Protocol, cast
 
 import grpc
 from google.protobuf.message import Message
@@ -80,10 +80,6 @@ _DATES: Final = {
     ),
 }
 
-Out_contra = TypeVar("Out_contra", contravariant=True)
-In_co = TypeVar("In_co", covariant=True)
-Sent = TypeVar("Sent", bound=Message)
-Received = TypeVar("Received", bound=Message)
 
 log = Logger("session")
 
@@ -105,14 +101,14 @@ class LinkDenied(LinkBroken):
     """The server does not take this machine for the node."""
 
 
-class Exchange(Protocol[Out_contra, In_co]):
+class Exchange[Out, In](Protocol):
     """A bidirectional stream. Each method raises LinkBroken."""
 
-    async def send(self, message: Out_contra) -> None:
+    async def send(self, message: Out) -> None:
         """Send a message; waits while the other side accepts none."""
         ...
 
-    async def receive(self) -> In_co | None:
+    async def receive(self) -> In | None:
         """The next message; None once the other side has closed the stream normally."""
         ...
 
@@ -207,7 +203,7 @@ class GrpcLink:
         """A channel that only finds out whether the server accepts the newest certificate."""
         self._tried, self._has_warned = self._used, False
 
-    def session(self) -> "_Call[pb.AgentMessage, pb.ServerMessage]":
+    def session(self) -> _Call[pb.AgentMessage, pb.ServerMessage]:
         """Open the session of a node."""
         return self._begin("Session", pb.ServerMessage, None)
 
@@ -227,19 +223,19 @@ class GrpcLink:
             idle, self._second = self._second, None
             await idle.close(None)
 
-    def logs(self, stream: int) -> "_Call[pb.LogChunk, pb.SendLogsReply]":
+    def logs(self, stream: int) -> _Call[pb.LogChunk, pb.SendLogsReply]:
         """Open the stream for the log lines that StartLogs *stream* requested."""
         return self._begin("SendLogs", pb.SendLogsReply, stream)
 
-    def exec(self, stream: int) -> "_Call[pb.ExecFromTask, pb.ExecToTask]":
+    def exec(self, stream: int) -> _Call[pb.ExecFromTask, pb.ExecToTask]:
         """Open the stream for the command that StartExec *stream* requested."""
         return self._begin("ServeExec", pb.ExecToTask, stream)
 
-    def image_out(self, stream: int) -> "_Call[types_pb2.ImagePart, types_pb2.ImageWord]":
+    def image_out(self, stream: int) -> _Call[types_pb2.ImagePart, types_pb2.ImageWord]:
         """Open the stream for the image that StartSendImage *stream* requested."""
         return self._begin("SendImage", types_pb2.ImageWord, stream)
 
-    def image_in(self, stream: int) -> "_Call[types_pb2.ImageWord, types_pb2.ImagePart]":
+    def image_in(self, stream: int) -> _Call[types_pb2.ImageWord, types_pb2.ImagePart]:
         """Open the stream for the image that StartReceiveImage *stream* announced."""
         return self._begin("ReceiveImage", types_pb2.ImagePart, stream)
 
@@ -279,9 +275,9 @@ class GrpcLink:
             if channel is not None:
                 await channel.close(None)
 
-    def _begin(
+    def _begin[Received: Message, Sent: Message](
         self, method: str, answer: type[Received], stream: int | None
-    ) -> "_Call[Sent, Received]":
+    ) -> _Call[Sent, Received]:
         """Open a call as a stream in both directions: on the wire, a unary response is a stream
         with one message."""
         channel = self._channel
@@ -297,10 +293,10 @@ class GrpcLink:
         return _Call(call)
 
 
-class _Call(Exchange[Sent, Received]):
+class _Call[Sent: Message, Received: Message](Exchange[Sent, Received]):
     """A gRPC call as an Exchange."""
 
-    def __init__(self, call: "grpc.aio.StreamStreamCall[Sent, Received]") -> None:
+    def __init__(self, call: grpc.aio.StreamStreamCall[Sent, Received]) -> None:
         self._call = call
 
     async def send(self, message: Sent) -> None:

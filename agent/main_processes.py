@@ -37,7 +37,7 @@ def _runs(container: str, pid: int) -> bool | None:
     """Whether the process is in the control group of the container; None: unknown."""
     try:
         return container.encode() in Path(f"/proc/{pid}/cgroup").read_bytes()
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return False
     except OSError:
         return None

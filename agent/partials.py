@@ -61,7 +61,7 @@ class Partial:
         self.written, self.complete = 0, False
         self._digest, self._hashed = hashlib.sha256(), 0
 
-    async def read(self) -> AsyncGenerator[bytes, None]:
+    async def read(self) -> AsyncGenerator[bytes]:
         """Read from the beginning, and wait for data that is still to come."""
         at = 0
         with self._path.open("rb") as reading:

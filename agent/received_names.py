@@ -68,5 +68,5 @@ def _read(path: Path) -> dict[str, str]:
     """Empty if the file is missing or damaged."""
     try:
         return {name: str(pin) for name, pin in json.loads(path.read_bytes()).items()}
-    except (OSError, ValueError, AttributeError):
+    except OSError, ValueError, AttributeError:
         return {}

@@ -70,5 +70,5 @@ def _read(path: Path) -> dict[str, str]:
     """Empty if the file is missing or damaged: `note_all` fills it again."""
     try:
         return {pin: str(one) for pin, one in json.loads(path.read_text()).items()}
-    except (OSError, ValueError, AttributeError):
+    except OSError, ValueError, AttributeError:
         return {}

@@ -74,7 +74,7 @@ async def _search_and_send(
     await exchange.finish()
 
 
-async def _found(request: bytes) -> AsyncGenerator[pb.LogChunk, None]:
+async def _found(request: bytes) -> AsyncGenerator[pb.LogChunk]:
     """The answer of the program. Raises RuntimeFailure."""
     pipe = asyncio.subprocess.PIPE
     program = await asyncio.create_subprocess_exec(

@@ -2,7 +2,7 @@
 number."""
 
 import asyncio
-from typing import Final, TypeVar
+from typing import Final
 
 from google.protobuf.message import Message
 
@@ -42,8 +42,6 @@ REFUSAL: Final = (
     "once: name one service or replica, or end other `orbctl logs` or `orbctl exec`"
 )
 
-Out = TypeVar("Out", bound=Message)
-In = TypeVar("In", bound=Message)
 log = Logger("streams")
 
 
@@ -149,7 +147,7 @@ class Streams:
         if (serving := self._open.get(stream)) is not None and not serving.cancelling():
             serving.cancel()
 
-    def _start(
+    def _start[Out: Message, In: Message](
         self, stream: int, exchange: Exchange[Out, In], work: Work, execs: Execs | None = None
     ) -> None:
         owner = execs or self._group
@@ -158,7 +156,9 @@ class Streams:
         serving.add_done_callback(lambda _: self._open.pop(stream, None))
 
 
-async def _serve(stream: int, exchange: Exchange[Out, In], work: Work) -> None:
+async def _serve[Out: Message, In: Message](
+    stream: int, exchange: Exchange[Out, In], work: Work
+) -> None:
     try:
         await work
     except LinkBroken as broken:
@@ -169,7 +169,7 @@ async def _serve(stream: int, exchange: Exchange[Out, In], work: Work) -> None:
         exchange.cancel()
 
 
-async def _refuse(exchange: Exchange[Out, In], answer: Out) -> None:
+async def _refuse[Out: Message, In: Message](exchange: Exchange[Out, In], answer: Out) -> None:
     await exchange.send(answer)
     await exchange.finish()
     await exchange.receive()

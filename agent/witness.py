@@ -27,7 +27,7 @@ async def accepts(address: str, port: int) -> bool:
             connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET)
             async with asyncio.timeout(CONNECT_SECONDS):
                 await asyncio.get_running_loop().sock_connect(connection, (address, port))
-    except (OSError, ValueError, OverflowError):
+    except OSError, ValueError, OverflowError:
         return False
     return True
 

@@ -147,7 +147,7 @@ def serve(share: Share) -> None:
         authority.issue(Identity("node", name), share.folder / name)
     try:
         asyncio.run(run_agents(share, names))
-    except (KeyboardInterrupt, asyncio.CancelledError):
+    except KeyboardInterrupt, asyncio.CancelledError:
         return
 
 

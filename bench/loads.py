@@ -142,7 +142,9 @@ def mixture(chance: Random) -> Load:
     kinds = chance.sample(sorted(SHAPES.keys() - {"mixture"}), chance.randint(2, 3))
     loads = [SHAPES[kind](chance) for kind in kinds]
     means = [sum(load) / POINTS for load in loads]
-    return [1_000 * sum(map(_ratio, values, means)) for values in zip(*loads, strict=True)]
+    return [
+        1_000 * sum(map(_ratio, values, means, strict=False)) for values in zip(*loads, strict=True)
+    ]
 
 
 SHAPES: Final[dict[str, Callable[[Random], Load]]] = {

@@ -136,7 +136,7 @@ def main() -> int:
     print(f"python -m bench.lossless {runtime} {replicas} {rollouts}", flush=True)
     try:
         return 1 if asyncio.run(judge(runtime, int(replicas), int(rollouts))) else 0
-    except (asyncio.CancelledError, KeyboardInterrupt):
+    except asyncio.CancelledError, KeyboardInterrupt:
         print("ended before it was done")
         return 2
 

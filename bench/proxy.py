@@ -146,7 +146,7 @@ async def answers(seconds: float) -> None:
     print(f"DNS: {rate.value:,.0f} answers/s, {SERVICES:,} services known")
 
 
-def ask(seconds: float, rate: "multiprocessing.sharedctypes.Synchronized[float]") -> None:
+def ask(seconds: float, rate: multiprocessing.sharedctypes.Synchronized[float]) -> None:
     """Send questions as fast as they are answered."""
     questions = [question(f"web{number}.bench.default.orb") for number in range(SERVICES)]
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as asker:

@@ -69,7 +69,7 @@ def scale(
     wanted = [split_scale(word) for word in counts]
     environment = scope.environment
 
-    async def work(client: "Client") -> None:
+    async def work(client: Client) -> None:
         made: list[AppliedRelease] = []
         found = await _services_of(client, environment, wanted)
         apps = _by_app(found)
@@ -99,7 +99,7 @@ def scale(
 
 
 async def _ask_of_side_effects(
-    client: "Client", counts: "list[tuple[ServiceView, int]]", *, yes: bool
+    client: Client, counts: list[tuple[ServiceView, int]], *, yes: bool
 ) -> None:
     """Ask if finished work would run again, or a service would stop serving. Raises Declined."""
     ask_or_warn_of(repeated_by_scale(view for view, number in counts if number), yes=yes)
@@ -108,7 +108,7 @@ async def _ask_of_side_effects(
 
 
 async def _wait_for_stops(
-    client: "Client", environment: str, apps: "Mapping[str, Mapping[str, int]]", seconds: float
+    client: Client, environment: str, apps: Mapping[str, Mapping[str, int]], seconds: float
 ) -> None:
     """Wait until services that were scaled to 0 have stopped. Raises StillGoing."""
     stopped = [app for app, counts in apps.items() if 0 in counts.values()]
@@ -121,7 +121,7 @@ async def _wait_for_stops(
 
 
 async def _until_stopped(
-    client: "Client", environment: str, app: str, services: frozenset[str]
+    client: Client, environment: str, app: str, services: frozenset[str]
 ) -> None:
     """Wait for the last tasks of services without replicas: they may still write their data, as
     open connections delay their end."""
@@ -143,7 +143,7 @@ async def _until_stopped(
 
 
 async def _note_own_data(
-    client: "Client", environment: str, app: str, counts: "Mapping[str, int]"
+    client: Client, environment: str, app: str, counts: Mapping[str, int]
 ) -> None:
     """Print which services will have several copies of their data."""
     if max(counts.values()) < 2:
@@ -155,8 +155,8 @@ async def _note_own_data(
 
 
 async def _services_of(
-    client: "Client", environment: str, wanted: list[tuple[str, int]]
-) -> "list[tuple[ServiceView, int]]":
+    client: Client, environment: str, wanted: list[tuple[str, int]]
+) -> list[tuple[ServiceView, int]]:
     """The named services, each with its count. Raises NotFound, InvalidInput."""
     found = []
     for name, number in wanted:
@@ -165,7 +165,7 @@ async def _services_of(
     return found
 
 
-def _by_app(found: "list[tuple[ServiceView, int]]") -> dict[str, dict[str, int]]:
+def _by_app(found: list[tuple[ServiceView, int]]) -> dict[str, dict[str, int]]:
     """The requested counts by app and service."""
     apps: dict[str, dict[str, int]] = {}
     for view, number in found:
@@ -194,7 +194,7 @@ def wait(scope: Scope, *, name: str, number: int | None, timeout: float) -> None
     """
     environment = scope.environment
 
-    async def work(client: "Client") -> None:
+    async def work(client: Client) -> None:
         app = (await find_app(client, environment, name)).app
         query = Query(kind="releases", environment=environment, app=app, limit=KEPT_MAX)
         found = cast("tuple[ReleaseView, ...]", await client.get(query))
@@ -262,7 +262,7 @@ def delete(scope: Scope, *, app: str, yes: bool, detach: bool, timeout: float) -
         yes=yes,
     )
 
-    async def work(client: "Client") -> None:
+    async def work(client: Client) -> None:
         tasks = await client.delete(environment, app)
         outlast_readers()  # the next command of a script counts on stopped replicas
         click.echo(f"{app} is deleted; {count(tasks, 'task')} told to stop")
@@ -275,7 +275,7 @@ def delete(scope: Scope, *, app: str, yes: bool, detach: bool, timeout: float) -
     scope.run(work)
 
 
-async def _until_gone(client: "Client", environment: str, app: str) -> None:
+async def _until_gone(client: Client, environment: str, app: str) -> None:
     screen, told = Screen(), -1
     services = Query(kind="services", environment=environment, app=app)
     async for views in client.watch(Query(kind="replicas", environment=environment, app=app)):
@@ -292,7 +292,7 @@ async def _until_gone(client: "Client", environment: str, app: str) -> None:
 
 
 async def _count_services_and_replicas(
-    client: "Client", environment: str, app: str
+    client: Client, environment: str, app: str
 ) -> tuple[int, int]:
     services = await client.services(Query(kind="services", environment=environment, app=app))
     if not services:

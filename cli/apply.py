@@ -155,7 +155,7 @@ def apply(
     loaded = load_manifest(files, project, profiles, environment, here=here, services=names)
     loaded = selected(loaded, names, with_needs=not no_deps)
 
-    async def work(client: "Client") -> None:
+    async def work(client: Client) -> None:
         from cli import images, origin, requests
 
         seen = await current_app(client, environment, loaded.app.name)
@@ -177,8 +177,8 @@ def apply(
 
 
 async def _as_declared(
-    client: "Client",
-    request: "ApplyRequest",
+    client: Client,
+    request: ApplyRequest,
     app: AppSpec,
     seen: Seen | None,
     seconds: float | None,
@@ -199,7 +199,7 @@ async def _as_declared(
 
 
 async def _as_planned(
-    scope: Scope, file: Path, seconds: float | None, output: str, client: "Client", *, fetch: bool
+    scope: Scope, file: Path, seconds: float | None, output: str, client: Client, *, fetch: bool
 ) -> None:
     """Apply a saved plan unless the affected parts changed since, and wait for the release. Raises
     Conflict, InvalidInput."""
@@ -225,14 +225,14 @@ def load_manifest(
     *,
     here: bool = False,
     services: tuple[str, ...] = (),
-) -> "Loaded":
+) -> Loaded:
     """Read the manifest; prints all warnings, and notes that are new. *here*: relative paths are on
     the only node. Enables the profiles of *services*. Raises InvalidInput, NotFound."""
     from cli.needed_profiles import needed_profiles
     from orb import manifest
     from orb.manifest.files import pipes_kept
 
-    def load(wanted: tuple[str, ...]) -> "Loaded":
+    def load(wanted: tuple[str, ...]) -> Loaded:
         return manifest.load(
             files,
             environment=os.environ,
@@ -242,7 +242,7 @@ def load_manifest(
             here=here,
         )
 
-    def with_own(loaded: "Loaded") -> tuple[str, ...]:
+    def with_own(loaded: Loaded) -> tuple[str, ...]:
         names = (service_named(loaded, name) for name in services)
         own = [each for name in names for each in loaded.profiles.get(name, ())]
         return (*(profiles or loaded.listed_profiles), *own)
@@ -272,9 +272,9 @@ def load_manifest(
 
 
 async def report_and_wait(
-    client: "Client",
+    client: Client,
     environment: str,
-    made: "Sequence[AppliedRelease]",
+    made: Sequence[AppliedRelease],
     seconds: float | None,
     output: str,
 ) -> None:
@@ -293,7 +293,7 @@ async def report_and_wait(
                     await _not_broken(client, environment, applied)
 
 
-async def _not_broken(client: "Client", environment: str, applied: AppliedRelease) -> None:
+async def _not_broken(client: Client, environment: str, applied: AppliedRelease) -> None:
     """Check once whether an unchanged app runs, because waiting would not help. Raises Failed."""
     from cli.following import check_current_state, current_state
 
@@ -314,7 +314,7 @@ def announce(applied: AppliedRelease, environment: str) -> None:
 
 
 async def wait_for_release(
-    client: "Client", environment: str, applied: AppliedRelease, seconds: float
+    client: Client, environment: str, applied: AppliedRelease, seconds: float
 ) -> None:
     """Wait until the release is over. Raises Failed, Conflict, StillGoing."""
     import asyncio

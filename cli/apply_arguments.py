@@ -93,7 +93,7 @@ def _is_unusual_file(word: str, files: Sequence[Path]) -> bool:
     return bool(is_manifest) and word not in _services_here(files)
 
 
-def service_named(loaded: "Loaded", word: str) -> str:
+def service_named(loaded: Loaded, word: str) -> str:
     """The service that `web` or `shop.web` means; `site.test` of the manifest is `site-test`."""
     from orb.manifest.dotted_names import plain_name
 
@@ -102,7 +102,7 @@ def service_named(loaded: "Loaded", word: str) -> str:
     return next((each for each in map(plain_name, (name, word)) if each in known), name)
 
 
-def selected(loaded: "Loaded", names: Sequence[str], *, with_needs: bool) -> "Loaded":
+def selected(loaded: Loaded, names: Sequence[str], *, with_needs: bool) -> Loaded:
     """The manifest with only the named services and their dependencies. Their steps of `pre_start`
     are part of them, also without *with_needs*. Raises InvalidInput."""
     from orb.manifest.pre_start import is_step_of
@@ -142,7 +142,7 @@ def _unknown(name: str, known: Iterable[str]) -> InvalidInput:
 
 def complete_words(
     ctx: click.Context, param: click.Parameter, incomplete: str
-) -> "list[CompletionItem]":
+) -> list[CompletionItem]:
     """The services of the manifest; if none matches, the shell offers files."""
     from click.shell_completion import CompletionItem
 
@@ -161,6 +161,6 @@ def _services_here(files: Sequence[Path]) -> list[str]:
         return []
     try:
         loaded = manifest.load(files, environment=os.environ, profiles=("*",))
-    except (InvalidInput, OSError):
+    except InvalidInput, OSError:
         return []
     return [one.name for one in loaded.app.services]

@@ -2,7 +2,7 @@
 
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Final, TypeVar, cast
+from typing import TYPE_CHECKING, Final, cast
 
 from cli.apply_arguments import without_missing_dependencies
 from cli.attached_files import refuse_taken_names, with_known_names
@@ -38,7 +38,6 @@ if TYPE_CHECKING:
     from orb.manifest import Loaded
     from orb.v1.control_pb2 import ApplyRequest
 
-T = TypeVar("T")
 TRIES_MAX: Final = 100
 """Attempts after other releases came first; more would probably never end."""
 
@@ -49,12 +48,12 @@ class Seen:
 
     release: int
     spec: AppSpec | None = None
-    services: "tuple[ServiceView, ...]" = ()
-    releases: "tuple[ReleaseView, ...]" = ()
+    services: tuple[ServiceView, ...] = ()
+    releases: tuple[ReleaseView, ...] = ()
     """Newest first; empty if unknown."""
 
     @property
-    def newest(self) -> "ReleaseView | None":
+    def newest(self) -> ReleaseView | None:
         """The current release."""
         return next((view for view in self.releases if view.current), None)
 
@@ -64,7 +63,7 @@ class Seen:
         return frozenset().union(*(changed_parts(view) for view in later))
 
 
-async def current_app(client: "Client", environment: str, app: str) -> Seen:
+async def current_app(client: Client, environment: str, app: str) -> Seen:
     """The current app."""
     try:
         found = await client.describe(environment, app, "app")
@@ -76,13 +75,13 @@ async def current_app(client: "Client", environment: str, app: str) -> Seen:
     return Seen(number, found.spec, found.services, found.releases)
 
 
-async def _current_release(client: "Client", environment: str, app: str) -> int:
+async def _current_release(client: Client, environment: str, app: str) -> int:
     query = Query(kind="releases", environment=environment, app=app, limit=1)
     views = cast("tuple[ReleaseView, ...]", await client.get(query))
     return next((view.number for view in views if view.current), 0)
 
 
-def refuse_removal_of_orphans(seen: Seen, loaded: "Loaded", *, decided: bool) -> None:
+def refuse_removal_of_orphans(seen: Seen, loaded: Loaded, *, decided: bool) -> None:
     """Raises InvalidInput if services would be removed that other files may declare, unless an
     option has *decided* it. They are not simply kept: a renamed service would run twice."""
     if decided or seen.spec is None or loaded.whole is not None or not loaded.why_partial:
@@ -99,7 +98,7 @@ def refuse_removal_of_orphans(seen: Seen, loaded: "Loaded", *, decided: bool) ->
 def with_other_services(
     seen: Seen,
     spec: AppSpec,
-    loaded: "Loaded",
+    loaded: Loaded,
     *,
     keep: bool,
     only: bool = False,
@@ -125,12 +124,12 @@ def with_other_services(
     return _as_held(spec, seen.spec, loaded)
 
 
-def _as_held(spec: AppSpec, now: AppSpec, loaded: "Loaded") -> AppSpec:
+def _as_held(spec: AppSpec, now: AppSpec, loaded: Loaded) -> AppSpec:
     scripts = loaded.given.run_by_all
     return with_held_defaults(spec, now, loaded.reserving, loaded.stated_modes, scripts)
 
 
-def _with_others(seen: Seen, spec: AppSpec, loaded: "Loaded", *, keep: bool) -> AppSpec:
+def _with_others(seen: Seen, spec: AppSpec, loaded: Loaded, *, keep: bool) -> AppSpec:
     now = seen.spec
     if now is None or not (keep or loaded.unselected):
         return spec
@@ -166,13 +165,13 @@ def _with_others(seen: Seen, spec: AppSpec, loaded: "Loaded", *, keep: bool) -> 
 
 
 async def apply_after_others(
-    client: "Client",
-    request: "ApplyRequest",
+    client: Client,
+    request: ApplyRequest,
     seen: Seen | None,
     seconds: float | None,
     *,
     is_late: bool = False,
-    check: "Callable[[Seen], None]" = lambda _now: None,
+    check: Callable[[Seen], None] = lambda _now: None,
 ) -> AppliedRelease:
     """Apply a request that is based on the app as *seen*; None if the user named the expected
     release.
@@ -191,7 +190,7 @@ async def apply_after_others(
     if is_late:
         request, seen = await with_changes_since(client, request, seen.spec)
 
-    async def apply(wanted: "ApplyRequest", now: Seen) -> AppliedRelease:
+    async def apply(wanted: ApplyRequest, now: Seen) -> AppliedRelease:
         check(now)
         if seconds is not None and now.spec is not None:
             mine = touched(now.spec, to_record(wanted.spec, AppSpec, "spec"), wanted.reserving)
@@ -207,7 +206,7 @@ async def apply_after_others(
 
 
 async def _warn_of_resumption(
-    client: "Client", request: "ApplyRequest", now: AppSpec, spec: AppSpec
+    client: Client, request: ApplyRequest, now: AppSpec, spec: AppSpec
 ) -> None:
     """Warn if new versions of some services continue the paused or failed rollout of others."""
     replaced = run_again(now, spec).union(one.name for one in missing(now.services, spec.services))
@@ -216,7 +215,7 @@ async def _warn_of_resumption(
         note(f"warning: {said}")
 
 
-async def warn_of_ignored_settings(client: "Client", environment: str, spec: AppSpec) -> None:
+async def warn_of_ignored_settings(client: Client, environment: str, spec: AppSpec) -> None:
     """Warn about settings that the servers are too old to store."""
     if not (ignored := newer_parts(spec)):
         return
@@ -232,12 +231,12 @@ async def warn_of_ignored_settings(client: "Client", environment: str, spec: App
 
 
 async def apply_planned(
-    client: "Client",
-    request: "ApplyRequest",
+    client: Client,
+    request: ApplyRequest,
     base: AppSpec | None,
     seconds: float | None,
     *,
-    check: "Callable[[Seen], None]",
+    check: Callable[[Seen], None],
 ) -> AppliedRelease:
     """Apply a saved plan for an app with the spec *base* (None if unknown). If the plan was already
     applied, as after a timeout, report its release. Raises Conflict, Failed."""
@@ -253,8 +252,8 @@ async def apply_planned(
 
 
 async def with_changes_since(
-    client: "Client", request: "ApplyRequest", base: AppSpec | None
-) -> "tuple[ApplyRequest, Seen]":
+    client: Client, request: ApplyRequest, base: AppSpec | None
+) -> tuple[ApplyRequest, Seen]:
     """An earlier request for an app with the spec *base* (None if unknown), and the app on which it
     is based. An app that was deleted and created again counts its releases anew: if it has reached
     the same number, its changes are merged here, because the servers cannot tell. Raises
@@ -269,11 +268,11 @@ async def with_changes_since(
     return _merged_request(request, seen, now, error), now
 
 
-async def merge_later_releases(
-    client: "Client",
-    request: "ApplyRequest",
+async def merge_later_releases[T](
+    client: Client,
+    request: ApplyRequest,
     seen: Seen,
-    do: "Callable[[ApplyRequest, Seen], Awaitable[T]]",
+    do: Callable[[ApplyRequest, Seen], Awaitable[T]],
 ) -> T:
     """Call *do* with the request. If others created releases since the app was *seen*, merge their
     changes. Raises Conflict if both changed the same parts."""
@@ -288,9 +287,7 @@ async def merge_later_releases(
     raise Conflict(f"other releases of {request.spec.name} kept coming first: nothing was applied")
 
 
-def _merged_request(
-    request: "ApplyRequest", seen: Seen, now: Seen, error: Conflict
-) -> "ApplyRequest":
+def _merged_request(request: ApplyRequest, seen: Seen, now: Seen, error: Conflict) -> ApplyRequest:
     """The request merged with later changes. Raises Conflict."""
     from orb.v1 import control_pb2 as pb
     from orb.v1 import types_pb2
@@ -340,7 +337,7 @@ def _retried(seen: Seen, now: Seen, spec: AppSpec) -> set[str]:
 
 
 async def wait_for_paused_release(
-    client: "Client", environment: str, app: str, services: "Collection[str]", seconds: float | None
+    client: Client, environment: str, app: str, services: Collection[str], seconds: float | None
 ) -> None:
     """Wait while a person has paused the rollout of other services, because a new release would
     resume it. None does not wait. Raises Failed."""
@@ -351,7 +348,7 @@ async def wait_for_paused_release(
 
 
 @contextmanager
-def _explain_outdated(app: str) -> "Iterator[None]":
+def _explain_outdated(app: str) -> Iterator[None]:
     """Explain a refusal that was caused by another release. Raises Conflict."""
     try:
         yield

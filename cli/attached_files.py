@@ -24,7 +24,7 @@ Place = tuple[str, FileKind, str]
 """The service with a file, and the file's kind and path there."""
 
 
-def with_known_names(spec: AppSpec, now: AppSpec, attached: "Collection[Key]") -> AppSpec:
+def with_known_names(spec: AppSpec, now: AppSpec, attached: Collection[Key]) -> AppSpec:
     """*spec* with other names for its *attached* files: an unchanged file keeps the name that the
     app has for it *now*, and a changed one gets none that a service outside of *spec* uses. No
     file takes the name of another: a rollback that spares its service would give it that one."""
@@ -84,7 +84,7 @@ def _files(services: Iterable[ServiceSpec]) -> Iterator[tuple[Place, Grant]]:
             yield (service.name, one.kind, one.target), one
 
 
-def _declared(spec: AppSpec) -> "Iterator[tuple[Key, str]]":
+def _declared(spec: AppSpec) -> Iterator[tuple[Key, str]]:
     yield from (((FileKind.CONFIG, one.name), one.digest) for one in spec.configs)
     yield from (((FileKind.SECRET, one.name), one.digest) for one in spec.secrets)
 
@@ -94,7 +94,7 @@ def _names(wanted: str) -> Iterator[str]:
     yield from (f"{_NUMBER.sub('', wanted)}-{number}" for number in count(2))
 
 
-def _renamed(spec: AppSpec, attached: "Collection[Key]", chosen: Mapping[Place, str]) -> AppSpec:
+def _renamed(spec: AppSpec, attached: Collection[Key], chosen: Mapping[Place, str]) -> AppSpec:
     """*spec* with these names for its attached files."""
     digests = {(at[1], chosen[at]): one.digest for at, one in _files(spec.services) if at in chosen}
     configs = {one.name: one for one in spec.configs if (FileKind.CONFIG, one.name) not in attached}

@@ -386,6 +386,6 @@ def _output_of(command: Sequence[str]) -> str:
         done = subprocess.run(  # noqa: S603 - Docker's own program
             command, capture_output=True, timeout=ASK_S, check=False, text=True
         )
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return ""
     return done.stdout.strip() if done.returncode == 0 else ""

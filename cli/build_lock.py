@@ -49,6 +49,6 @@ async def _lock(file: IO[str], place: int, name: str) -> None:
 def _try_lock(file: IO[str], place: int) -> bool:
     try:
         fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, place)
-    except (BlockingIOError, PermissionError):
+    except BlockingIOError, PermissionError:
         return False
     return True

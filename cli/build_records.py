@@ -64,7 +64,7 @@ Records = Mapping[tuple[str, str], BuildRecord]
 """By the full name and the ID of the image, the oldest first."""
 
 
-def settings_of(build: BuildSpec, loaded: "Loaded") -> dict[str, str]:
+def settings_of(build: BuildSpec, loaded: Loaded) -> dict[str, str]:
     """Hashes of the settings that decide what the image contains; arguments may be passwords.
 
     A path has two hashes, of which one must match: relative to the checkout, or without one to
@@ -112,7 +112,7 @@ def read_records() -> Records:
             (name, identity): BuildRecord(Purpose(*purpose), context, dict(settings))
             for name, identity, purpose, context, settings in rows
         }
-    except (OSError, ValueError, TypeError, InvalidInput):
+    except OSError, ValueError, TypeError, InvalidInput:
         return {}
 
 

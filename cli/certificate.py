@@ -38,7 +38,7 @@ def authority(scope: Scope) -> None:
     `orbctl certificate authority > orb.pem`, then `curl --cacert orb.pem https://shop.example.com`.
     """
 
-    async def work(client: "Client") -> bytes:
+    async def work(client: Client) -> bytes:
         from orb.v1 import control_pb2 as pb
 
         call = client.channels.call("Authority", pb.AuthorityRequest(), pb.AuthorityReply)

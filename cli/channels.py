@@ -7,7 +7,7 @@ number, so that the servers repeat the first answer.
 import asyncio
 import os
 from collections.abc import AsyncIterator, Callable, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 os.environ.setdefault("GRPC_VERBOSITY", "NONE")  # gRPC's own log would mix with our messages
 
@@ -27,8 +27,6 @@ from orb import errors
 from orb.clock import Clock, SystemClock
 from orb.errors import NoQuorum, OrbError, Unavailable, Unknown
 from orb.v1 import control_pb2 as pb
-
-M = TypeVar("M", bound=Message)
 
 PATIENCE_S: Final = 3.6
 """How long to wait for a leader, from the start of orbctl for its first request. With the
@@ -99,7 +97,7 @@ class Channels:
         self.has_answered = False
         """Whether a server has answered a request."""
 
-    async def call(
+    async def call[M: Message](
         self, method: str, request: Message, answer: type[M], seconds: float = ANSWER_S
     ) -> M:
         """Send a request and return the answer. Raises OrbError: within PATIENCE_S if no server
@@ -121,7 +119,7 @@ class Channels:
                 raise
             raise too_slow(max(seconds, SLOW_S) if patience.is_renewed else seconds) from None
 
-    async def _at_most_twice(
+    async def _at_most_twice[M: Message](
         self, method: str, request: Message, answer: type[M], seconds: float, patience: TimeLimit
     ) -> M:
         try:
@@ -155,7 +153,7 @@ class Channels:
         finally:
             notice.cancel()
 
-    async def _request(
+    async def _request[M: Message](
         self,
         method: str,
         request: Message,
@@ -182,7 +180,9 @@ class Channels:
                 self.has_answered = True
                 return reply, channel
 
-    async def stream(self, method: str, request: Message, answer: type[M]) -> AsyncIterator[M]:
+    async def stream[M: Message](
+        self, method: str, request: Message, answer: type[M]
+    ) -> AsyncIterator[M]:
         """Send a request and yield the answers. Only the start is retried; a break after the first
         answer is Unavailable."""
         patience = self._patience()
@@ -211,9 +211,9 @@ class Channels:
             else:
                 return
 
-    async def converse(
+    async def converse[M: Message](
         self, method: str, answer: type[M]
-    ) -> "grpc.aio.StreamStreamCall[Message, M]":
+    ) -> grpc.aio.StreamStreamCall[Message, M]:
         """Open a bidirectional stream to the leader. Raises Unreachable, Unavailable."""
         # Such a call is not repeated. So a question on the same connection first shows that it
         # leads to the leader, and that the server has not closed it while it was idle.
@@ -312,7 +312,7 @@ class Channels:
         request = pb.GetRequest(kind="KIND_STATUS", stale=True)
         try:
             reply: pb.GetReply = await ask(request, timeout=WHY_S)
-        except (grpc.aio.AioRpcError, asyncio.CancelledError):
+        except grpc.aio.AioRpcError, asyncio.CancelledError:
             raise_if_cancelled()
             return ""
         status = reply.status  # problems of the servers come first; the others are no reason

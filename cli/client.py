@@ -6,7 +6,9 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Final, cast
 
-from cli.channels import Channels, M
+from google.protobuf.message import Message
+
+from cli.channels import Channels
 from cli.contexts import Context
 from cli.merging import with_held_defaults
 from cli.queries import (
@@ -63,7 +65,6 @@ RESUME_PAUSE_S: Final = 0.3
 """The pause before a broken stream is reopened, in seconds."""
 RETURN_S: Final = 60.0
 """How long a watch waits when no server answers, after one had answered: they may be restarting."""
-
 TOP_EVERY_S: Final = 2.0
 """The pause between two queries of the usage, as often as proxies count requests."""
 
@@ -127,7 +128,7 @@ class Client:
                         request.after = reply.events[-1].sequence if reply.events else request.after
                         request.limit = EVENTS_MAX
                     yield reply
-            except (Unavailable, Unreachable):
+            except Unavailable, Unreachable:
                 if not begun and now() >= until:
                     raise
             until = now() + RETURN_S if begun else until
@@ -147,7 +148,7 @@ class Client:
         while True:
             try:
                 views = await self.top(query)
-            except (Unavailable, Unreachable):
+            except Unavailable, Unreachable:
                 if now() >= until:
                     raise
             else:
@@ -183,7 +184,7 @@ class Client:
                     begun = True
                     for line in filter(received.is_new, unpacked(to_record(message, LogLine))):
                         yield line
-            except (Unavailable, Unreachable):
+            except Unavailable, Unreachable:
                 until = now() + RETURN_S if begun else until
                 if not query.follow or now() >= until:
                     raise
@@ -388,7 +389,7 @@ class Client:
         request = pb.ForgetUserRequest(user=user)
         return (await self._change("ForgetUser", request, pb.ForgetUserReply)).seen
 
-    async def _change(self, method: str, request: Change, answer: type[M]) -> M:
+    async def _change[M: Message](self, method: str, request: Change, answer: type[M]) -> M:
         """Send a request that changes something. By its number, servers recognize a repetition, and
         they refuse lower ones: so requests at the same time have the ids of different clients."""
         name, last = self._idle.pop() if self._idle else (uuid.uuid4().hex, 0)

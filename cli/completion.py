@@ -69,7 +69,7 @@ def completion(context: click.Context, *, shell: str | None) -> None:
         note(f"# {HOW[chosen]}")
 
 
-def complete_name(ctx: "click.Context", param: "click.Parameter", incomplete: str) -> "list[str]":
+def complete_name(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
     """The names that the command accepts; empty if no server answers."""
     del param
     verb = ctx.info_name or ""
@@ -84,25 +84,25 @@ def complete_name(ctx: "click.Context", param: "click.Parameter", incomplete: st
 def completes(kind: str) -> Offer:
     """A completion of names of that kind."""
 
-    def complete(ctx: "click.Context", param: "click.Parameter", incomplete: str) -> "list[str]":
+    def complete(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
         del param
         return _matching_names(ctx, kind, incomplete)
 
     return complete
 
 
-def _described_kind(ctx: "click.Context") -> str:
+def _described_kind(ctx: click.Context) -> str:
     """The kind before the name, as in `describe node n1`."""
     words = ctx.params.get("words") or ()
     return f"{words[0]}s" if ctx.info_name == "describe" and words else ""
 
 
-def _matching_names(ctx: "click.Context", kind: str, incomplete: str) -> "list[str]":
+def _matching_names(ctx: click.Context, kind: str, incomplete: str) -> list[str]:
     with redirect_stderr(io.StringIO()):  # a warning would land in the line that is being typed
         return [name for name in _known(ctx, kind) if name.startswith(incomplete)]
 
 
-def _known(ctx: "click.Context", kind: str) -> "list[str]":
+def _known(ctx: click.Context, kind: str) -> list[str]:
     import asyncio
 
     from cli.contexts import all_contexts
@@ -114,17 +114,17 @@ def _known(ctx: "click.Context", kind: str) -> "list[str]":
     context = ctx.params.get("context_name") or said.get("context_name")
     scope = Scope(context, ctx.params.get("environment_name") or said.get("environment_name"))
 
-    async def work(client: "Client") -> list[str]:
+    async def work(client: Client) -> list[str]:
         async with asyncio.timeout(COMPLETE_WITHIN_S):
             return await _names(client, scope, kind)
 
     try:
         return scope.run(work)
-    except (OrbError, OSError, TimeoutError):
+    except OrbError, OSError, TimeoutError:
         return []
 
 
-async def _names(client: "Client", scope: "Scope", kind: str) -> "list[str]":
+async def _names(client: Client, scope: Scope, kind: str) -> list[str]:
     environment = scope.filter_environment
     if kind == "nodes":
         return [view.name for view in await client.nodes()]
@@ -141,7 +141,7 @@ async def _names(client: "Client", scope: "Scope", kind: str) -> "list[str]":
     return await _services(client, environment, kind)
 
 
-async def _services(client: "Client", environment: str, kind: str) -> "list[str]":
+async def _services(client: Client, environment: str, kind: str) -> list[str]:
     """Services, their apps, and nodes if the command accepts them."""
     services = await client.services(Query(kind="services", environment=environment))
     apps = sorted({view.app for view in services})
@@ -154,19 +154,19 @@ async def _services(client: "Client", environment: str, kind: str) -> "list[str]
     return [*names, *nodes] if kind == "services and nodes" else [*names, *apps, *nodes]
 
 
-async def _registries(client: "Client", environment: str) -> "list[str]":
+async def _registries(client: Client, environment: str) -> list[str]:
     from orb.images import LOGIN_PREFIX
 
     names = _unique_names(await client.get(Query(kind="secrets", environment=environment)))
     return [name.removeprefix(LOGIN_PREFIX) for name in names if name.startswith(LOGIN_PREFIX)]
 
 
-def _unique_names(views: "Iterable[object]") -> "list[str]":
+def _unique_names(views: Iterable[object]) -> list[str]:
     names = (getattr(view, "name", "") or getattr(view, "host", "") for view in views)
     return list(dict.fromkeys(cast("Iterable[str]", names)))
 
 
-def _unambiguous_names(names: "Iterable[tuple[str, str]]") -> "list[str]":
+def _unambiguous_names(names: Iterable[tuple[str, str]]) -> list[str]:
     """Names of services or replicas, with the app where several apps have the same one."""
     known = list(names)
     counts = Counter(name for _, name in known)

@@ -9,7 +9,7 @@ if TYPE_CHECKING:
     from orb.cluster import ServiceView
 
 
-async def services_called(client: "Client", environment: str, name: str) -> "list[ServiceView]":
+async def services_called(client: Client, environment: str, name: str) -> list[ServiceView]:
     """The services with this `container_name`; none if a service, an app or a node has the name.
     Network aliases do not count: many apps have a `db`. Raises OrbError."""
     app, _, service = name.rpartition(".")
@@ -28,7 +28,7 @@ async def services_called(client: "Client", environment: str, name: str) -> "lis
     ]
 
 
-async def _is_called(client: "Client", view: "ServiceView", name: str) -> bool:
+async def _is_called(client: Client, view: ServiceView, name: str) -> bool:
     spec = (await client.describe(view.environment, f"{view.app}.{view.name}", "service")).spec
     services = () if spec is None else spec.services
     return any(one.task.container.container_name == name for one in services)

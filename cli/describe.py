@@ -81,7 +81,7 @@ def describe(scope: Scope, *, words: tuple[str, ...], output: str) -> None:
         describe_release(scope, name, output)
         return
 
-    async def work(client: "Client") -> Description:
+    async def work(client: Client) -> Description:
         meant = name if kind in {"node", "app"} else await from_here(client, environment, name)
         described = await client.describe(environment, meant, kind)
         if described.kind == "node":
@@ -118,7 +118,7 @@ def _parse_arguments(words: Sequence[str]) -> tuple[str, str]:
     return kind, name
 
 
-def _document(found: Description) -> "dict[str, Json]":
+def _document(found: Description) -> dict[str, Json]:
     body = as_json(found)
     whole: dict[str, Json] = {"version": JSON_VERSION}
     return whole | body if isinstance(body, dict) else whole

@@ -132,13 +132,13 @@ def status(outer: Path | None, *, directory: Path | None, output: str) -> None:
         sys.exit(1)
 
 
-def describe(plan: "Plan") -> "dict[str, Json]":
+def describe(plan: Plan) -> dict[str, Json]:
     """The local cluster as JSON."""
     from cli.processes import running_in
 
     running = running_in(plan.directory)
 
-    def part(name: str, address: str) -> "dict[str, Json]":
+    def part(name: str, address: str) -> dict[str, Json]:
         child = running.children.get(name)
         alive = child is not None and child.is_running
         return {
@@ -165,7 +165,7 @@ def describe(plan: "Plan") -> "dict[str, Json]":
     }
 
 
-def _start(plan: "Plan", *, detach: bool, is_running: bool) -> None:
+def _start(plan: Plan, *, detach: bool, is_running: bool) -> None:
     import asyncio
 
     from cli import devcluster
@@ -196,7 +196,7 @@ def _start(plan: "Plan", *, detach: bool, is_running: bool) -> None:
         note("The cluster was stopped by another command.")
 
 
-def _how_to_reach(plan: "Plan") -> str:
+def _how_to_reach(plan: Plan) -> str:
     from cli.contexts import resolve
 
     size = f"{count(len(plan.servers), 'server')} and {count(len(plan.nodes), 'node')}"
@@ -209,7 +209,7 @@ def _how_to_reach(plan: "Plan") -> str:
     return f"The cluster is ready: {size}. Check it with `{how} status`; stop it with `{stop}`."
 
 
-def _dir_option(plan: "Plan") -> str:
+def _dir_option(plan: Plan) -> str:
     """The option with which other `dev` commands find the cluster from this folder."""
     from cli.devplan import directory_of
 
@@ -224,7 +224,7 @@ def _is_running(directory: Path) -> bool:
     return supervisor is not None and supervisor.is_running
 
 
-def _plan(directory: Path | None) -> "Plan":
+def _plan(directory: Path | None) -> Plan:
     from cli.devcluster import check_original
     from cli.devplan import directory_of, load
 
@@ -233,7 +233,7 @@ def _plan(directory: Path | None) -> "Plan":
     return plan
 
 
-def _print_status(plan: "Plan", document: "dict[str, Json]") -> None:
+def _print_status(plan: Plan, document: dict[str, Json]) -> None:
     click.echo(f"directory  {plan.directory}")
     click.echo(f"context    {plan.context}")
     click.echo(f"runtime    {plan.runtime}: {plan.reason}\n")

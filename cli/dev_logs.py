@@ -18,7 +18,7 @@ LINE_BYTES_MAX: Final = 64 * 1024
 COLOURS: Final = ("cyan", "magenta", "blue", "green", "yellow", "bright_cyan", "bright_magenta")
 
 
-def follow_logs(plan: "Plan") -> None:
+def follow_logs(plan: Plan) -> None:
     """Show new lines until the supervisor has ended or Ctrl-C."""
     from cli.devcluster import supervisor_of
 

@@ -343,7 +343,7 @@ def _has_no_cluster(context: Context) -> bool:
     return False
 
 
-async def _status_if_answered(client: "Client") -> StatusView | None:
+async def _status_if_answered(client: Client) -> StatusView | None:
     try:
         return await client.status()
     except OrbError:

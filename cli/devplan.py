@@ -336,7 +336,7 @@ def claim(plan: Plan) -> tuple[int, socket.socket | None]:
 def _read(path: Path) -> int | None:
     try:
         part = json.loads(path.read_text(encoding="utf-8"))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     return part if isinstance(part, int) and 0 <= part < PARTS else None
 

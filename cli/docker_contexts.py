@@ -48,7 +48,7 @@ def _endpoint() -> dict[str, Any]:
     try:
         found = json.loads(path.read_bytes())["Endpoints"]["docker"]
         return {"Host": found["Host"], "SkipTLSVerify": found.get("SkipTLSVerify")}
-    except (OSError, ValueError, LookupError, TypeError):
+    except OSError, ValueError, LookupError, TypeError:
         raise InvalidInput(
             f"the Docker context {name!r} cannot be read from {path}",
             remedy="choose another one with `docker context use`, or set DOCKER_HOST",
@@ -108,7 +108,7 @@ def _stored(path: Path) -> str:
     """The context that `docker context use` stored; empty if there is none."""
     try:
         return str(json.loads(path.read_bytes()).get("currentContext") or "")
-    except (OSError, ValueError, AttributeError):
+    except OSError, ValueError, AttributeError:
         return ""
 
 

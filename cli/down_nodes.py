@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 @asynccontextmanager
 async def warning_of_unreached_nodes(
-    client: "Client", environment: str, apps: Collection[str], seconds: float | None
+    client: Client, environment: str, apps: Collection[str], seconds: float | None
 ) -> AsyncIterator[None]:
     """Warn after the wait for a stop in these apps, also if it times out: a database on a node that
     is down can be the reason. Wait these *seconds* for nodes that have returned; None: do not.
@@ -47,7 +47,7 @@ def may_still_stop(view: NodeView) -> bool:
     return view.stops_lost_tasks or (view.used is None and view.state != "down")
 
 
-async def _until_stopped(client: "Client", nodes: Iterable[str]) -> None:
+async def _until_stopped(client: Client, nodes: Iterable[str]) -> None:
     for name in nodes:
         async for found in client.watch(Query(kind="nodes", name=name)):
             views = cast("tuple[NodeView, ...]", found)
@@ -56,7 +56,7 @@ async def _until_stopped(client: "Client", nodes: Iterable[str]) -> None:
                 break
 
 
-async def _warn(client: "Client", environment: str, apps: Iterable[str]) -> list[str]:
+async def _warn(client: Client, environment: str, apps: Iterable[str]) -> list[str]:
     """The servers leave out nodes that surely have nothing of the apps. Returns those that still
     stop lost tasks."""
     import asyncio
@@ -68,7 +68,7 @@ async def _warn(client: "Client", environment: str, apps: Iterable[str]) -> list
             async with asyncio.timeout(LAST_LOOK_S):
                 found = cast("tuple[NodeView, ...]", await client.get(query))
             views.update((view.name, view) for view in found)
-    except (OrbError, TimeoutError):  # the work is done, even if this is not known
+    except OrbError, TimeoutError:  # the work is done, even if this is not known
         note(
             "warning: the servers did not say which nodes are down, and nothing was stopped on "
             "those: see `orbctl get nodes`"

@@ -38,7 +38,7 @@ class EarlierBuilds:
     """The builds of this machine, as seen by a command for *purpose*."""
 
     def __init__(
-        self, at: str, loaded: "Loaded", purpose: Purpose, running: Mapping[str, RunningImage]
+        self, at: str, loaded: Loaded, purpose: Purpose, running: Mapping[str, RunningImage]
     ) -> None:
         self._at = at
         self._purpose = purpose

@@ -28,7 +28,7 @@ END: Final = "end"
 class EarlyLines:
     """The last lines of each service whose replicas have failed."""
 
-    def __init__(self, client: "Client", group: asyncio.TaskGroup) -> None:
+    def __init__(self, client: Client, group: asyncio.TaskGroup) -> None:
         self._client, self._group = client, group
         self._seen: set[tuple[str, int]] = set()
         """The failures that were read, by replica and its number of restarts."""

@@ -161,7 +161,7 @@ def image(at: str, name: str) -> LocalImage | None:
     )
 
 
-async def archive(at: str, identity: str) -> AsyncGenerator[bytes, None]:
+async def archive(at: str, identity: str) -> AsyncGenerator[bytes]:
     """The archive of an image; repeated calls return the same bytes. Raises Unavailable."""
     path = f"/images/get?names={quote(identity)}"
     with _connected(at, ARCHIVE_S) as connection:

@@ -71,7 +71,7 @@ def _permissions(words: tuple[str, ...]) -> tuple[str, ...]:
 def _set(
     scope: Scope, environment: str, allow: tuple[str, ...] = (), deny: tuple[str, ...] = ()
 ) -> None:
-    async def work(client: "Client") -> tuple[bool, tuple[str, ...], bool]:
+    async def work(client: Client) -> tuple[bool, tuple[str, ...], bool]:
         changed, allowed = await client.set_trust(environment, allow, deny)
         is_used = True
         with suppress(OrbError):  # the change is made, even if this check fails
@@ -135,7 +135,7 @@ def set_(
         _warn_if_invalid(name, content)
     environment = scope.environment
 
-    async def work(client: "Client") -> tuple[bool, tuple[str, ...]]:
+    async def work(client: Client) -> tuple[bool, tuple[str, ...]]:
         return await client.store_secret(environment, name, content, spare_work=not interrupt)
 
     outlast_readers()  # a release may begin, so the exit code must still be the result

@@ -99,7 +99,7 @@ def exec_(
         variables=_variables(variables),
     )
 
-    async def work(client: "Client") -> int:
+    async def work(client: Client) -> int:
         from cli.execution import execute
 
         full = await from_here(client, query.environment, query.name, changes=True)
@@ -118,7 +118,7 @@ def exec_(
     sys.exit(code)
 
 
-async def _check_app(client: "Client", environment: str, name: str) -> None:
+async def _check_app(client: Client, environment: str, name: str) -> None:
     """Servers take the name of an app for any of its services. Warns of that, and raises
     InvalidInput if a service of the manifest here may be meant."""
     views = await client.services(Query(kind="services", environment=environment, app=name))
@@ -133,7 +133,7 @@ async def _check_app(client: "Client", environment: str, name: str) -> None:
         )
 
 
-def _variables(words: "Iterable[str]") -> "Mapping[str, str]":
+def _variables(words: Iterable[str]) -> Mapping[str, str]:
     """Raises InvalidInput for a value without a name."""
     found = dict(word.split("=", 1) for word in words)
     if "" in found:

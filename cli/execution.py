@@ -33,7 +33,7 @@ LOST_REMEDY: Final = (
 """Two migrations or restores at the same time could damage data."""
 
 
-async def execute(client: Client, query: "ExecQuery") -> int:
+async def execute(client: Client, query: ExecQuery) -> int:
     """Run the command and relay its input and output; returns the exit code. Raises OrbError."""
     for _ in range(TRIES_MAX):
         stream = await client.channels.converse("Exec", pb.ExecOutput)
@@ -51,7 +51,7 @@ async def execute(client: Client, query: "ExecQuery") -> int:
     raise Unavailable("the leader was not reached in time", remedy="try again in a moment")
 
 
-async def _converse(stream: "Stream", query: "ExecQuery", first: object) -> int:
+async def _converse(stream: Stream, query: ExecQuery, first: object) -> int:
     if isinstance(first, pb.ExecOutput) and first.started.warning:
         note(f"warning: {plain(first.started.warning)}")
     with contextlib.ExitStack() as stack:
@@ -77,7 +77,7 @@ async def _converse(stream: "Stream", query: "ExecQuery", first: object) -> int:
                     feed.cancel()
 
 
-async def _receive(stream: "Stream", first: object, output: terminal.Output) -> int:
+async def _receive(stream: Stream, first: object, output: terminal.Output) -> int:
     """Show the output until the exit code arrives. Raises Unavailable if it never does."""
     message: object = first
     replica = first.started.replica if isinstance(first, pb.ExecOutput) else ""  # at its end
@@ -96,25 +96,25 @@ async def _receive(stream: "Stream", first: object, output: terminal.Output) -> 
     raise Unavailable("the connection to the command was lost", remedy=remedy)
 
 
-async def _send(stream: "Stream", changes: "asyncio.Queue[pb.ExecInput]") -> None:
+async def _send(stream: Stream, changes: asyncio.Queue[pb.ExecInput]) -> None:
     with contextlib.suppress(grpc.aio.AioRpcError, asyncio.InvalidStateError):
         while True:
             await stream.write(await changes.get())
 
 
-async def _relay_input(changes: "asyncio.Queue[pb.ExecInput]") -> None:
+async def _relay_input(changes: asyncio.Queue[pb.ExecInput]) -> None:
     async for data in terminal.input_chunks():
         await changes.put(pb.ExecInput(data=data))
     await changes.put(pb.ExecInput(end=True))
 
 
-def _resized(changes: "asyncio.Queue[pb.ExecInput]") -> None:
+def _resized(changes: asyncio.Queue[pb.ExecInput]) -> None:
     rows, columns = terminal.size(has_changed=True)
     with contextlib.suppress(asyncio.QueueFull):
         changes.put_nowait(pb.ExecInput(resize=pb.Resize(rows=rows, columns=columns)))
 
 
-def _start(query: "ExecQuery") -> pb.ExecInput:
+def _start(query: ExecQuery) -> pb.ExecInput:
     rows, columns = terminal.size()
     start = pb.ExecStart(
         environment=query.environment,

@@ -68,7 +68,7 @@ def note_attempt(app: str, release: int = 0) -> None:
 
 
 @contextmanager
-def recording_apply(root: click.Context) -> "Iterator[None]":
+def recording_apply(root: click.Context) -> Iterator[None]:
     """Store the failure of an `apply` in this block, also that of a wrong option. After a change
     of an app, such records no longer concern that app: its undo refers to the change."""
     try:

@@ -32,9 +32,9 @@ no_fetch_option = click.option(
 
 
 async def fetch_images(
-    client: "Client",
-    asked: "FetchImagesRequest",
-    before_wait: "Callable[[], Awaitable[list[str]]] | None" = None,
+    client: Client,
+    asked: FetchImagesRequest,
+    before_wait: Callable[[], Awaitable[list[str]]] | None = None,
 ) -> bool:
     """Have the nodes get the images; return whether that took time. *before_wait* returns advice
     that a refusal repeats. Raises Failed if the release would stop a replica and then fail, and
@@ -48,7 +48,7 @@ async def fetch_images(
                 advice = await before_wait() if before_wait and told_s is None else advice
                 note(f"{FETCHING}:{_lines(last)}")
                 told_s = time.monotonic()
-    except (Unsupported, InvalidInput):
+    except Unsupported, InvalidInput:
         return False  # the servers are older, or refuse the release too
     except OrbError as error:
         if told_s is None and isinstance(error, Conflict | Denied | Unavailable | Unreachable):
@@ -62,11 +62,11 @@ async def fetch_images(
 
 
 async def fetch_for_drain(
-    client: "Client",
+    client: Client,
     nodes: tuple[str, ...],
     seconds: float,
-    before_wait: "Callable[[], Awaitable[None]]",
-    hurry: "Event",
+    before_wait: Callable[[], Awaitable[None]],
+    hurry: Event,
 ) -> float:
     """Have other nodes get the images of the replicas that will stop first, for at most *seconds*
     or until *hurry* is set; return how long it waited for them. A failure is only a warning."""
@@ -103,7 +103,7 @@ async def fetch_for_drain(
     return 0 if told_s is None else time.monotonic() - began_s
 
 
-def question(request: "ApplyRequest", base: "AppSpec | None") -> "FetchImagesRequest":
+def question(request: ApplyRequest, base: AppSpec | None) -> FetchImagesRequest:
     """Names only the images that the request changes in *base*: the others keep what later releases
     have given them."""
     from orb.v1 import control_pb2 as pb
@@ -116,7 +116,7 @@ def question(request: "ApplyRequest", base: "AppSpec | None") -> "FetchImagesReq
     return asked
 
 
-def _refusal(asked: "FetchImagesRequest", reply: "FetchImagesReply", advice: list[str]) -> Failed:
+def _refusal(asked: FetchImagesRequest, reply: FetchImagesReply, advice: list[str]) -> Failed:
     why = f"because replicas would stop without their new image:{_lines(reply)}"
     anyway = "with --no-fetch they stop anyway"
     if asked.HasField("undo"):
@@ -125,7 +125,7 @@ def _refusal(asked: "FetchImagesRequest", reply: "FetchImagesReply", advice: lis
     return Failed(f"nothing was applied, {why}", remedy=f"correct that and apply again; {anyway}")
 
 
-def _lines(reply: "FetchImagesReply") -> str:
+def _lines(reply: FetchImagesReply) -> str:
     lines = [
         f"{one.image} on {one.node}{': ' if one.why else ''}{one.why}" for one in reply.missing
     ]

@@ -39,7 +39,7 @@ _FOR_SECRET: Final = re.compile(r"secret \S+ changed")
 
 
 async def follow(
-    client: "Client",
+    client: Client,
     known: ReleaseState,
     screen: Screen,
     is_over: Callable[[ReleaseState], object] = outcome,
@@ -76,7 +76,7 @@ async def follow(
 
 
 async def follow_until_timeout(
-    client: "Client", known: ReleaseState, screen: Screen, seconds: float
+    client: Client, known: ReleaseState, screen: Screen, seconds: float
 ) -> ReleaseState:
     """Follow the release; returns the last state. Raises StillGoing after the timeout."""
     what = f"release {known.number} of {known.app}"
@@ -93,7 +93,7 @@ async def follow_until_timeout(
 
 
 async def _next_state(
-    looks: "asyncio.Queue[tuple[str, tuple[View, ...]]]", known: ReleaseState, screen: Screen
+    looks: asyncio.Queue[tuple[str, tuple[View, ...]]], known: ReleaseState, screen: Screen
 ) -> ReleaseState:
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(LOOK_AGAIN_S):
@@ -104,9 +104,7 @@ async def _next_state(
     return known
 
 
-async def current_state(
-    client: "Client", environment: str, applied: AppliedRelease
-) -> ReleaseState:
+async def current_state(client: Client, environment: str, applied: AppliedRelease) -> ReleaseState:
     """The current state of a release."""
     known = ReleaseState(
         environment=environment,
@@ -120,7 +118,7 @@ async def current_state(
 look_at = current_state  # the former name
 
 
-async def refreshed(client: "Client", known: ReleaseState) -> ReleaseState:
+async def refreshed(client: Client, known: ReleaseState) -> ReleaseState:
     """The state after new queries; if no server answers, it keeps the old data."""
     with contextlib.suppress(Unavailable, Unreachable):
         for kind in _KINDS:
@@ -139,9 +137,7 @@ def _show(known: ReleaseState, screen: Screen, news: News) -> None:
             screen.say(line)
 
 
-async def report_result(
-    client: "Client", known: ReleaseState, screen: Screen, until: float
-) -> None:
+async def report_result(client: Client, known: ReleaseState, screen: Screen, until: float) -> None:
     """Report the result. Raises Failed with the reason and the last log lines of a failing replica,
     after waiting for the rollback until the time *until* of the event loop."""
     name = f"release {known.number} of {known.app}"
@@ -195,7 +191,7 @@ def _warn_of_traffic(known: ReleaseState) -> None:
             )
 
 
-async def _tell_finished(client: "Client", known: ReleaseState, screen: Screen) -> None:
+async def _tell_finished(client: Client, known: ReleaseState, screen: Screen) -> None:
     """Name the services that this release has changed and that finished without a restart
     policy."""
     views = known.services or () if known.changed else ()
@@ -216,7 +212,7 @@ def _why(known: ReleaseState) -> str:
     return plain(known.release.message) if known.release is not None else ""
 
 
-async def _paused(client: "Client", known: ReleaseState) -> OrbError:
+async def _paused(client: Client, known: ReleaseState) -> OrbError:
     why, release = _why(known), known.release
     what = f"release {known.number} of {known.app} is paused"
     remedy = (
@@ -244,7 +240,7 @@ def _to_former_secrets(known: ReleaseState) -> str:
     return f" {good} --with-secrets" if is_secret else ""
 
 
-async def check_current_state(client: "Client", known: ReleaseState) -> None:
+async def check_current_state(client: Client, known: ReleaseState) -> None:
     """Report if the app does not match its release. Raises Failed, StillGoing."""
     match outcome(known):
         case "done":
@@ -262,7 +258,7 @@ async def check_current_state(client: "Client", known: ReleaseState) -> None:
             raise StillGoing(what, remedy=f"follow it with `orbctl rollout status {known.app}`")
 
 
-async def _not_running(client: "Client", known: ReleaseState) -> OrbError:
+async def _not_running(client: Client, known: ReleaseState) -> OrbError:
     """The error for a completed release in whose app a service does not run."""
     failing = [view for view in known.rollouts or () if view.failure]
     failures = [plain(view.failure) for view in failing]
@@ -278,7 +274,7 @@ async def _not_running(client: "Client", known: ReleaseState) -> OrbError:
 
 
 async def _follow_rollback(
-    client: "Client", known: ReleaseState, screen: Screen, until: float
+    client: Client, known: ReleaseState, screen: Screen, until: float
 ) -> list[str]:
     """Wait for the rollback, and report its result."""
     back = known.rollback

@@ -173,7 +173,7 @@ def parse_moment(text: str, at: Millis) -> Millis:
         pass
     try:
         moment = dt.datetime.fromisoformat(text.strip().upper()).astimezone(dt.UTC)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise InvalidInput(
             f"{text!r} is not a time",
             remedy="write 10m for ten minutes ago, or 2024-05-01T12:00:00Z",

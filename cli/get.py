@@ -79,7 +79,7 @@ class Kind(click.ParamType[str]):
 
     def shell_complete(
         self, ctx: click.Context, param: click.Parameter, incomplete: str
-    ) -> "list[click.shell_completion.CompletionItem]":
+    ) -> list[click.shell_completion.CompletionItem]:
         """Our names for the kinds."""
         from click.shell_completion import CompletionItem
 
@@ -104,8 +104,8 @@ def missing(kind: str, name: str, environment: str) -> NotFound:
 
 
 async def _chosen(
-    looks: "AsyncIterator[tuple[View, ...]]", kind: str, name: str
-) -> "AsyncIterator[tuple[View, ...]]":
+    looks: AsyncIterator[tuple[View, ...]], kind: str, name: str
+) -> AsyncIterator[tuple[View, ...]]:
     """The results, limited to configs or secrets with that name."""
     async for views in looks:
         yield files_named(name, views) if kind in _FILES else views
@@ -183,7 +183,7 @@ def get(
         name,
     )
 
-    async def work(client: "Client") -> None:
+    async def work(client: Client) -> None:
         meant = await with_container_name(client, query, name)
         if watch:
             await watch_views(kind, _chosen(client.watch(meant), kind, name), output)
@@ -224,7 +224,7 @@ def events(scope: Scope, *, name: str, output: str, watch: bool, node: str, limi
         Query(kind="events", environment=scope.filter_environment, node=node, limit=limit), name
     )
 
-    async def work(client: "Client") -> None:
+    async def work(client: Client) -> None:
         meant = await with_container_name(client, query, name)
         own = dotted(name) if meant == query else ""  # else it is a known `container_name`
         if watch:
@@ -237,7 +237,7 @@ def events(scope: Scope, *, name: str, output: str, watch: bool, node: str, limi
     scope.run(work)
 
 
-async def warn_of_unknown(client: "Client", query: Query, name: str = "") -> None:
+async def warn_of_unknown(client: Client, query: Query, name: str = "") -> None:
     """Say if the name or the node of a query without results does not exist. That is no error: a
     script may ask before it applies the app."""
     for environment, word, kind in ((query.environment, name, ""), ("", query.node, "node")):
@@ -249,7 +249,7 @@ async def warn_of_unknown(client: "Client", query: Query, name: str = "") -> Non
                 note(f"warning: {error.message}\n  → {error.remedy}")
 
 
-async def _for_ever(client: "Client", query: Query, output: str, name: str = "") -> None:
+async def _for_ever(client: Client, query: Query, output: str, name: str = "") -> None:
     """Print each event once, when it happens; JSON has one per line."""
     newest, is_first = 0, True
     async for views in client.watch(replace(query, after=0)):

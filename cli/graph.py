@@ -97,7 +97,7 @@ def graph(
         raise InvalidInput("--since is not before --until", remedy="write --since 6h --until 5h")
     kind, given = split_kind(what, (NODE, SERVICE))
 
-    async def work(client: "Client") -> History:
+    async def work(client: Client) -> History:
         from orb.v1 import control_pb2 as pb
         from orb.wire import to_record
 

@@ -38,7 +38,7 @@ class Pin:
     """Whether it can be built here, and a registry has it too."""
     is_kept: bool = False
     """Whether it is what runs, and its registry does not confirm that it is the newest."""
-    if_private: "Pin | None" = None
+    if_private: Pin | None = None
     """What it is if its registry has it, but shows it only after a login."""
     is_shadowed: bool = False
     """Whether it is what runs, and its name means another image on the nodes."""

@@ -25,7 +25,7 @@ TRIES_MAX: Final = 8
 PAUSE_S: Final = 1.0
 
 
-async def send_image(client: "Client", at: str, image: str, local: engine.LocalImage) -> None:
+async def send_image(client: Client, at: str, image: str, local: engine.LocalImage) -> None:
     """Send an image to some nodes; each attempt continues after the last one. Raises OrbError."""
     import grpc
 
@@ -54,7 +54,7 @@ async def send_image(client: "Client", at: str, image: str, local: engine.LocalI
 bring = send_image  # the former name
 
 
-def _is_final(error: "grpc.aio.AioRpcError", told: OrbError) -> bool:
+def _is_final(error: grpc.aio.AioRpcError, told: OrbError) -> bool:
     """Whether a server refused the image. A broken call may have any gRPC status: a failed write
     appears as an internal error."""
     metadata = cast("Iterable[tuple[str, object]]", error.trailing_metadata() or ())
@@ -65,7 +65,7 @@ def _is_final(error: "grpc.aio.AioRpcError", told: OrbError) -> bool:
 class _Push:
     """The transfer of one image."""
 
-    def __init__(self, client: "Client", at: str, image: str, local: engine.LocalImage) -> None:
+    def __init__(self, client: Client, at: str, image: str, local: engine.LocalImage) -> None:
         self._client = client
         self._at = at
         self._image = with_tag(image)
@@ -98,7 +98,7 @@ class _Push:
         finally:
             stream.cancel()
 
-    async def _follow(self, stream: "Stream", begin: Callable[..., "asyncio.Task[None]"]) -> None:
+    async def _follow(self, stream: Stream, begin: Callable[..., asyncio.Task[None]]) -> None:
         """Send data on request and show the progress, until some nodes have the image."""
         sending: asyncio.Task[None] | None = None
         try:
@@ -119,7 +119,7 @@ class _Push:
             if sending is not None:
                 sending.cancel()
 
-    async def _send(self, stream: "Stream", wish: "types_pb2.ImageWish") -> None:
+    async def _send(self, stream: Stream, wish: types_pb2.ImageWish) -> None:
         import grpc
 
         from orb.image_archive import parts_of
@@ -137,7 +137,7 @@ class _Push:
                     self._sent += len(part.chunk.data)
                     await stream.write(pb.PushImageInput(part=part))
 
-    def _show(self, progress: "pb.ImageProgress") -> None:
+    def _show(self, progress: pb.ImageProgress) -> None:
         source = str(getattr(progress, "from"))
         if source == "orbctl":
             self.received = progress.received_bytes
@@ -151,7 +151,7 @@ class _Push:
             self._told.add(route)
             note(f"sending {self._image} to {route}")
 
-    def _finish(self, holders: "pb.ImageHolders") -> None:
+    def _finish(self, holders: pb.ImageHolders) -> None:
         if self._screen.live:
             self._screen.draw([])
         if self._sent:

@@ -15,7 +15,7 @@ ASK_SECONDS: Final = 90.0
 
 
 async def in_private_registries(
-    client: "Client", environment: str, found: Mapping[ImageQuestion, Pin]
+    client: Client, environment: str, found: Mapping[ImageQuestion, Pin]
 ) -> dict[ImageQuestion, Pin]:
     """The images of this machine that a registry has too, if it is asked with the environment's
     login. The engine here has asked without one."""
@@ -36,7 +36,7 @@ async def in_private_registries(
 
 
 async def ask_registries(
-    client: "Client", environment: str, questions: Sequence[ImageQuestion]
+    client: Client, environment: str, questions: Sequence[ImageQuestion]
 ) -> dict[ImageQuestion, ImageAnswer]:
     """The answers of registries alone."""
     asked = [question._replace(pull_policy="always") for question in questions]
@@ -45,7 +45,7 @@ async def ask_registries(
 
 
 async def ask(
-    client: "Client", environment: str, questions: Sequence[ImageQuestion]
+    client: Client, environment: str, questions: Sequence[ImageQuestion]
 ) -> list[ImageAnswer]:
     """The answers of nodes and registries to each question."""
     from orb.v1 import control_pb2 as pb

@@ -77,7 +77,7 @@ class _Built:
 
 
 async def resolve_images(
-    client: "Client", environment: str, loaded: "Loaded", options: ImageOptions | None = None
+    client: Client, environment: str, loaded: Loaded, options: ImageOptions | None = None
 ) -> AppSpec:
     """The app with resolved images; missing ones were sent to some nodes.
 
@@ -94,7 +94,7 @@ async def resolve_images(
 
 
 async def _resolved(
-    client: "Client", environment: str, loaded: "Loaded", options: ImageOptions
+    client: Client, environment: str, loaded: Loaded, options: ImageOptions
 ) -> AppSpec:
     nodes = await client.nodes()
     at = engine.host()
@@ -125,28 +125,24 @@ async def _resolved(
     return replace(loaded.app, services=services)
 
 
-def _purpose(client: "Client", environment: str, loaded: "Loaded") -> Purpose:
+def _purpose(client: Client, environment: str, loaded: Loaded) -> Purpose:
     cluster = cluster_mark(Credentials.in_directory(client.context.certificates).ca)
     return Purpose(cluster, environment, loaded.app.name)
 
 
-def _remember(
-    client: "Client", environment: str, loaded: "Loaded", job: build.Job, image: str
-) -> None:
+def _remember(client: Client, environment: str, loaded: Loaded, job: build.Job, image: str) -> None:
     purpose, settings = _purpose(client, environment, loaded), settings_of(job.build, loaded)
     remember(_names_of([job]), image, BuildRecord(purpose, client.context.name, settings))
 
 
-async def _build_cancellable(
-    loaded: "Loaded", options: ImageOptions, at: str, made: _Made
-) -> _Built:
+async def _build_cancellable(loaded: Loaded, options: ImageOptions, at: str, made: _Made) -> _Built:
     """Like `_build_and_push`, but it stops when this is cancelled, or a signal ends the command: a
     builder that runs on would take the name of the image from a later build."""
     return await in_thread(lambda given_up: _build_and_push(loaded, options, at, given_up, made))
 
 
 def _build_and_push(
-    loaded: "Loaded", options: ImageOptions, at: str, given_up: Event, made: _Made
+    loaded: Loaded, options: ImageOptions, at: str, given_up: Event, made: _Made
 ) -> _Built:
     """Build, and push if requested."""
     work = build.jobs(loaded, everything=options.build)
@@ -190,7 +186,7 @@ def _question(service: ServiceSpec) -> ImageQuestion:
 
 
 async def _find(
-    client: "Client", environment: str, loaded: "Loaded", here: "_Here", running: _Running
+    client: Client, environment: str, loaded: Loaded, here: _Here, running: _Running
 ) -> dict[ImageQuestion, Pin]:
     """Resolve each image: on this machine if possible, else by registries and nodes."""
     services: dict[ImageQuestion, list[str]] = {}
@@ -211,7 +207,7 @@ async def _find(
     return found | await _checked_copies(client, environment, answers, running, here)
 
 
-async def _running(client: "Client", environment: str, app: str) -> _Running:
+async def _running(client: Client, environment: str, app: str) -> _Running:
     """The current images of the app; empty for a new one."""
     try:
         now = (await client.describe(environment, app, "app")).spec
@@ -233,7 +229,7 @@ def _by_name(running: _Running, local: Sequence[Pin]) -> dict[str, str]:
 
 
 async def _pins_of_registries(
-    client: "Client",
+    client: Client,
     environment: str,
     found: Mapping[ImageQuestion, Pin],
     images: _Running,
@@ -268,11 +264,11 @@ def _named(question: ImageQuestion, running: _Running) -> list[RunningImage]:
 
 
 async def _checked_copies(
-    client: "Client",
+    client: Client,
     environment: str,
     answers: Mapping[ImageQuestion, ImageAnswer],
     running: _Running,
-    here: "_Here",
+    here: _Here,
 ) -> dict[ImageQuestion, Pin]:
     """Check the answers that may be older copies of the nodes. Servers give one if it was tagged on
     a node, or if the registry does not answer."""
@@ -297,7 +293,7 @@ async def _checked_copies(
 class _Here:
     """The engine of this machine."""
 
-    def __init__(self, at: str, loaded: "Loaded", options: ImageOptions, built: _Built) -> None:
+    def __init__(self, at: str, loaded: Loaded, options: ImageOptions, built: _Built) -> None:
         self._at = at
         self._built = built
         whole = loaded.whole or loaded

@@ -49,7 +49,7 @@ def _show(warnings: tuple[str, ...]) -> None:
         note(plain(line))
 
 
-async def _warn_of_kept(client: "Client", node: str, removed: list[str]) -> None:
+async def _warn_of_kept(client: Client, node: str, removed: list[str]) -> None:
     known = [key for view in await client.nodes(node) for key in view.labels]
     if left := [key for key in removed if key in known]:
         note(f"warning: {', '.join(left)} stays: `labels` of the agent on {node} sets it")

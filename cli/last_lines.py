@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 _FAILING: Final = frozenset({"failed", "lost", "pending"})
 
 
-async def last_log_lines(client: "Client", known: ReleaseState) -> list[str]:
+async def last_log_lines(client: Client, known: ReleaseState) -> list[str]:
     """The last log lines of the failed task, with a heading; empty if there are none."""
     named = failed_replica_name(known)
     failing = culprit(known)
@@ -62,7 +62,7 @@ def _quoted(name: str, lines: Sequence[str]) -> list[str]:
     return [f"last lines of {name}:", *(f"  | {line}" for line in lines)]
 
 
-async def _lines(client: "Client", query: LogQuery) -> list[LogLine]:
+async def _lines(client: Client, query: LogQuery) -> list[LogLine]:
     """The readable lines. Raises OrbError if there are none."""
     lines: list[LogLine] = []
     try:
@@ -79,7 +79,7 @@ def failed_replica_name(known: ReleaseState) -> str:
     return failed_replica(known.release) if known.release is not None else ""
 
 
-async def _failed_task(client: "Client", known: ReleaseState, name: str) -> TaskView | None:
+async def _failed_task(client: Client, known: ReleaseState, name: str) -> TaskView | None:
     """The newest task of the replica that failed during this release, else its newest task of this
     release that is not ready; None if there is none."""
     if known.release is None or not failed_replica_name(known):

@@ -119,7 +119,7 @@ def logs(
     known = query.environment if follow or pattern is None else ""  # a search may span several
     shown = LineFormatter(timestamps=timestamps, prefix=not no_prefix, usual=scope.environment)
 
-    async def work(client: "Client") -> None:
+    async def work(client: Client) -> None:
         meant = await _meant(client, query.environment, name, everywhere=pattern is not None)
         asked = replace(query, name=meant)
         async for line in _lines(client, asked, matching, chosen=scope.filter_environment):
@@ -133,7 +133,7 @@ def logs(
     scope.run(work)
 
 
-async def _meant(client: "Client", environment: str, name: str, *, everywhere: bool) -> str:
+async def _meant(client: Client, environment: str, name: str, *, everywhere: bool) -> str:
     """The full name. An empty one stands for the app of the manifest in this folder, or the only
     app; with *everywhere* it stays empty. Raises NotFound, InvalidInput."""
     if name:
@@ -153,7 +153,7 @@ async def _meant(client: "Client", environment: str, name: str, *, everywhere: b
     return app
 
 
-async def _beside_namesake(client: "Client", environment: str, app: str) -> list[str]:
+async def _beside_namesake(client: Client, environment: str, app: str) -> list[str]:
     """The services of the app, if one has its name. Servers take the name for that service."""
     if {".", "/"}.isdisjoint(app):
         with suppress(NotFound):
@@ -182,13 +182,13 @@ class LineFilter:
                 remedy="write a backslash before ( [ * and ? to match these characters",
             ) from None
 
-    def matches(self, line: "LogLine") -> bool:
+    def matches(self, line: LogLine) -> bool:
         """Whether the line matches."""
         return self._pattern.search(line.text) is not None
 
     async def search(
-        self, client: "Client", query: "LogQuery", chosen: str = ""
-    ) -> "AsyncIterator[LogLine]":
+        self, client: Client, query: LogQuery, chosen: str = ""
+    ) -> AsyncIterator[LogLine]:
         """Search on all nodes; returns the newest matches, oldest first. A *chosen* environment
         also limits the search of a node. Raises OrbError."""
         from orb.cluster import LogLine
@@ -211,8 +211,8 @@ class LineFilter:
 
 
 async def _lines(
-    client: "Client", query: LogQuery, matching: LineFilter | None, *, chosen: str
-) -> "AsyncIterator[LogLine]":
+    client: Client, query: LogQuery, matching: LineFilter | None, *, chosen: str
+) -> AsyncIterator[LogLine]:
     """All lines or only matching ones. The nodes search, unless new lines are followed."""
     if query.previous:
         check_supported(await client.status(), "--previous")

@@ -130,7 +130,7 @@ def _may_write(path: Path, *, yes: bool) -> None:
         confirm(f"{path} exists and would be replaced.", yes=yes)
 
 
-def _write(path: Path, text: str, meant: "Loaded | None") -> None:
+def _write(path: Path, text: str, meant: Loaded | None) -> None:
     """Write a manifest if it is valid and has the intended meaning; else restore the file.
 
     Raises InvalidInput.
@@ -153,14 +153,14 @@ def _write(path: Path, text: str, meant: "Loaded | None") -> None:
         )
 
 
-def _meaning(loaded: "Loaded") -> object:
+def _meaning(loaded: Loaded) -> object:
     """The app, and the folders from which its images are built."""
     return loaded.app, {name: one.context for name, one in loaded.builds.items()}
 
 
 def _write_most(
-    write: "Callable[[Mapping[str, Suggestion]], None]", known: "Mapping[str, Suggestion]"
-) -> "Mapping[str, Suggestion]":
+    write: Callable[[Mapping[str, Suggestion]], None], known: Mapping[str, Suggestion]
+) -> Mapping[str, Suggestion]:
     """Write the manifest with the suggestions that change nothing else, and return these. That of
     a service which another one extends would apply to both. Raises InvalidInput."""
     with suppress(InvalidInput):
@@ -175,7 +175,7 @@ def _write_most(
     return chosen
 
 
-def _load(path: Path) -> "Loaded":
+def _load(path: Path) -> Loaded:
     """Read the manifest, if possible with all profiles. Raises InvalidInput."""
     from orb.manifest import load
 
@@ -184,7 +184,7 @@ def _load(path: Path) -> "Loaded":
     return load([path], environment=os.environ)
 
 
-def _import(source: Path, path: Path, loaded: "Loaded") -> None:
+def _import(source: Path, path: Path, loaded: Loaded) -> None:
     """Write the imported file with comments."""
     from orb.encodings import decoded
     from orb.manifest.diagnostics import Severity
@@ -198,11 +198,11 @@ def _import(source: Path, path: Path, loaded: "Loaded") -> None:
     known = {name: one for name, one in loaded.suggested.items() if Path(one.place.file) == source}
     named = os.path.relpath(source, path.parent)
 
-    def rest(chosen: "Mapping[str, Suggestion]") -> "list[Diagnostic]":
+    def rest(chosen: Mapping[str, Suggestion]) -> list[Diagnostic]:
         places = {one.said for one in chosen.values()}
         return [one for one in remarks if one.place not in places or one.severity is Severity.NOTE]
 
-    def write(chosen: "Mapping[str, Suggestion]") -> None:
+    def write(chosen: Mapping[str, Suggestion]) -> None:
         written = commented(text, named, rest(chosen), chosen.values())
         _write(path, written, replace(loaded, app=with_suggested(loaded.app, chosen)))
 

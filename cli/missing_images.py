@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 def refuse_missing(
     missing: Mapping[ImageQuestion, str],
     services: Mapping[ImageQuestion, Iterable[str]],
-    loaded: "Loaded",
+    loaded: Loaded,
 ) -> None:
     """Raises NotFound for all missing images."""
     if not missing:
@@ -29,7 +29,7 @@ def refuse_missing(
     raise NotFound("\n".join(lines), remedy="; ".join(remedies))
 
 
-def _remedy(question: ImageQuestion, service: str, loaded: "Loaded") -> str:
+def _remedy(question: ImageQuestion, service: str, loaded: Loaded) -> str:
     if service in loaded.builds:
         return "add `--build` to your `apply` to build it"
     if question.pull_policy == "never":  # nodes pull by digest, which gives an image no name

@@ -65,10 +65,10 @@ def narrowed(query: Query, name: str) -> Query:
             return replace(query, app=app or query.app, service=service, name=number)
 
 
-def files_named(name: str, views: "Sequence[View]") -> "tuple[View, ...]":
+def files_named(name: str, views: Sequence[View]) -> tuple[View, ...]:
     """The configs and secrets that `site`, `nginx.conf` or `shop.nginx.conf` match, or all."""
 
-    def names(view: "View") -> set[str]:
+    def names(view: View) -> set[str]:
         own, app = getattr(view, "name", ""), getattr(view, "app", "")
         return {"", own, f"{app}.{own}"}
 
@@ -91,7 +91,7 @@ class Target(NamedTuple):
 
 
 async def find_app(
-    client: "Client", environment: str, name: str, *, changes: bool = False, strict: bool = True
+    client: Client, environment: str, name: str, *, changes: bool = False, strict: bool = True
 ) -> Target:
     """The app with that name, or with a service of that name. Raises NotFound, InvalidInput. With
     *changes* it raises Conflict for the app of another project, unless that app is named. A command
@@ -124,7 +124,7 @@ async def find_app(
 
 
 async def refuse_other_project(
-    client: "Client", environment: str, here: "Declared", service: str = ""
+    client: Client, environment: str, here: Declared, service: str = ""
 ) -> None:
     """Raises Conflict if the app belongs to another project whose folder has the same name."""
     from cli.origin import is_of_other_project
@@ -137,9 +137,7 @@ async def refuse_other_project(
         )
 
 
-async def _refuse_service_of_other_project(
-    client: "Client", environment: str, meant: Target
-) -> None:
+async def _refuse_service_of_other_project(client: Client, environment: str, meant: Target) -> None:
     """Raises Conflict if only the name of this folder leads to the app of the service, and
     NotFound if COMPOSE_PROJECT_NAME names another one."""
     if (here := _of_manifest(environment)) is None:
@@ -149,7 +147,7 @@ async def _refuse_service_of_other_project(
 
 
 async def _refuse_unless_copy(
-    client: "Client", environment: str, here: "Declared", service: str = ""
+    client: Client, environment: str, here: Declared, service: str = ""
 ) -> None:
     """Like `refuse_other_project`, but a manifest with all services of the app counts as a copy of
     its project, such as one on a server from which a script makes backups."""
@@ -158,7 +156,7 @@ async def _refuse_unless_copy(
         await refuse_other_project(client, environment, here, service)
 
 
-def app_of_this_folder(environment: str) -> "Declared":
+def app_of_this_folder(environment: str) -> Declared:
     """The app in the manifest of this folder. Raises InvalidInput if there is none, and
     ManifestError if it cannot be determined."""
     if (here := _of_manifest(environment)) is None:
@@ -169,7 +167,7 @@ def app_of_this_folder(environment: str) -> "Declared":
     return here
 
 
-async def find_service(client: "Client", environment: str, name: str) -> "ServiceView":
+async def find_service(client: Client, environment: str, name: str) -> ServiceView:
     """The service with a name such as `web` or `shop.web`. Raises NotFound, InvalidInput."""
     app, dot, service = name.rpartition(".")
     query = Query(kind="services", environment=environment, app=app, service=service)
@@ -188,7 +186,7 @@ async def find_service(client: "Client", environment: str, name: str) -> "Servic
 
 
 async def refuse_service_of_here(
-    client: "Client", environment: str, name: str, for_service: str
+    client: Client, environment: str, name: str, for_service: str
 ) -> None:
     """Raises InvalidInput if the name is both an app and a service of the manifest here: the whole
     app would be restarted, undone or deleted. *for_service* is the remedy, with `{}` for its full
@@ -209,7 +207,7 @@ async def refuse_service_of_here(
         )
 
 
-async def from_here(client: "Client", environment: str, name: str, *, changes: bool = False) -> str:
+async def from_here(client: Client, environment: str, name: str, *, changes: bool = False) -> str:
     """The name with its app, such as `shop.web` for `web`, if several apps have such a service and
     the manifest in this folder is that of shop. Raises NotFound if the manifest here declares the
     service, but only other apps in the cluster have it. With *changes*, an unreadable manifest
@@ -230,7 +228,7 @@ async def from_here(client: "Client", environment: str, name: str, *, changes: b
 
 
 async def of_container_name(
-    client: "Client", environment: str, name: str, *, changes: bool = False
+    client: Client, environment: str, name: str, *, changes: bool = False
 ) -> str:
     """`shop.db` for the `container_name` of that service, also before `/1`; else *name*. Raises
     InvalidInput if it is ambiguous. With *changes* it raises like `from_here`, also for every app
@@ -263,7 +261,7 @@ async def of_container_name(
     return f"{names[0]}{slash}{number}"
 
 
-async def with_container_name(client: "Client", query: Query, name: str) -> Query:
+async def with_container_name(client: Client, query: Query, name: str) -> Query:
     """The query that was `narrowed` to *name*, for its service if that is a `container_name`.
     The past of a removed service with that name takes precedence."""
     is_of_now = not (query.stale or query.at)
@@ -275,7 +273,7 @@ async def with_container_name(client: "Client", query: Query, name: str) -> Quer
     return narrowed(query, full)
 
 
-async def _replica_of_container(client: "Client", environment: str, name: str) -> str:
+async def _replica_of_container(client: Client, environment: str, name: str) -> str:
     """The replica whose container Compose (`shop-web-1`, `shop_web_1`) or Swarm (`shop_web.1`)
     would call so; else *name*. The name of a service takes precedence."""
     views = await client.services(Query(kind="services", environment=environment))
@@ -310,7 +308,7 @@ def _choose_app(apps: list[str], service: str, environment: str, *, changes: boo
     return apps[0] if len(apps) == 1 else ""
 
 
-def _if_readable(environment: str, name: str, full: str, *, changes: bool) -> "Declared | None":
+def _if_readable(environment: str, name: str, full: str, *, changes: bool) -> Declared | None:
     """Like `_of_manifest`, but only a command that *changes* *name* needs a readable manifest."""
     try:
         return _of_manifest(environment)
@@ -323,7 +321,7 @@ def _if_readable(environment: str, name: str, full: str, *, changes: bool) -> "D
         return None
 
 
-def _of_manifest(environment: str) -> "Declared | None":
+def _of_manifest(environment: str) -> Declared | None:
     """What the manifest in this folder declares, even if it has errors; None if there is none.
     Raises OrbError if it cannot be determined."""
     from orb.manifest import ManifestError
@@ -336,7 +334,7 @@ def _of_manifest(environment: str) -> "Declared | None":
         return error.declared
 
 
-def _declared_here(environment: str) -> "Declared | None":
+def _declared_here(environment: str) -> Declared | None:
     """What the manifest in this folder declares; None if there is none. Raises ManifestError."""
     import os
 
@@ -352,7 +350,7 @@ def _declared_here(environment: str) -> "Declared | None":
     )
 
 
-def _of_this_folder(apps: list[str], environment: str) -> "Declared | None":
+def _of_this_folder(apps: list[str], environment: str) -> Declared | None:
     """The app of the manifest here; None if there is none. Raises NotFound if the cluster does not
     have it, and ManifestError if it cannot be determined."""
     from orb.manifest import ManifestError

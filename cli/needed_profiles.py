@@ -12,9 +12,7 @@ if TYPE_CHECKING:
     from orb.manifest import Loaded
 
 
-def needed_profiles(
-    whole: "Loaded", wanted: Iterable[str], named: Iterable[str]
-) -> tuple[str, ...]:
+def needed_profiles(whole: Loaded, wanted: Iterable[str], named: Iterable[str]) -> tuple[str, ...]:
     """The *wanted* profiles, and one for each service that an enabled one requires. *whole* is the
     manifest with all profiles. Optional dependencies enable none: they may overwrite data."""
     enabled = list(wanted)
@@ -25,7 +23,7 @@ def needed_profiles(
     return tuple(enabled)
 
 
-def _missing(whole: "Loaded", enabled: set[str], named: list[str]) -> Iterator[str]:
+def _missing(whole: Loaded, enabled: set[str], named: list[str]) -> Iterator[str]:
     """The services without an enabled profile that enabled ones require, or the *named* need."""
     off = {name for name, its in whole.profiles.items() if its and enabled.isdisjoint(its)}
     yield from (name for name in _built_for(whole, off, named) if name in off)
@@ -34,7 +32,7 @@ def _missing(whole: "Loaded", enabled: set[str], named: list[str]) -> Iterator[s
             yield from (name for name in _required_by(service) if name in off)
 
 
-def _built_for(whole: "Loaded", off: set[str], named: Iterable[str]) -> list[str]:
+def _built_for(whole: Loaded, off: set[str], named: Iterable[str]) -> list[str]:
     """The *named* services, with those that are applied with them or that they are built from."""
     known, found = {one.name: one for one in whole.app.services}, list(named)
     for name in found:  # the list grows

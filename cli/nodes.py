@@ -62,7 +62,7 @@ def uncordon(scope: Scope, *, nodes: tuple[str, ...]) -> None:
 
 
 def _set(scope: Scope, nodes: tuple[str, ...], availability: Availability, words: str) -> None:
-    async def work(client: "Client") -> None:
+    async def work(client: Client) -> None:
         outlast_readers()
         for node in nodes:
             changed = await client.set_availability(node, availability)
@@ -120,7 +120,7 @@ def drain(
     confirm(consequence, yes=yes)
     fetches = not (yes or detach) if fetch is None else fetch  # a script may have little time
 
-    async def work(client: "Client") -> None:
+    async def work(client: Client) -> None:
         if job_timeout is not None:
             older_servers.check_supported(await client.status(), "--job-timeout")
         outlast_readers()
@@ -150,14 +150,14 @@ def drain(
     scope.run(work)
 
 
-async def _begin(client: "Client", nodes: tuple[str, ...], job_s: float | None) -> None:
+async def _begin(client: Client, nodes: tuple[str, ...], job_s: float | None) -> None:
     limit = None if job_s is None else round(max(0, job_s) * 1000)
     await _cordon(client, nodes[1:])  # or tasks of the first node would leave for these
     for node in nodes:
         await client.set_availability(node, Availability.DRAINING, job_timeout_ms=limit)
 
 
-async def _cordon(client: "Client", nodes: tuple[str, ...]) -> None:
+async def _cordon(client: Client, nodes: tuple[str, ...]) -> None:
     """Cordon those that take tasks; a drain that has begun goes on."""
     for view in await client.nodes():
         if view.name in nodes and view.availability == "active":
@@ -165,7 +165,7 @@ async def _cordon(client: "Client", nodes: tuple[str, ...]) -> None:
 
 
 async def _fetch_first(
-    client: "Client", nodes: tuple[str, ...], seconds: float, hurry: "Event"
+    client: Client, nodes: tuple[str, ...], seconds: float, hurry: Event
 ) -> float:
     """Wait for the images of replicas that stop first, and return for how long. Meanwhile the nodes
     are cordoned: tasks of another drain must not move to them. Raises Failed."""
@@ -222,14 +222,14 @@ def warn_of_idle_data(view: NodeView) -> None:
         )
 
 
-async def _node(client: "Client", name: str) -> NodeView:
+async def _node(client: Client, name: str) -> NodeView:
     found = await client.nodes(name)
     if not found:
         raise NotFound(f"there is no node {name!r}", remedy="`orbctl get nodes` lists them all")
     return found[0]
 
 
-async def _consequence(client: "Client", nodes: tuple[str, ...]) -> str:
+async def _consequence(client: Client, nodes: tuple[str, ...]) -> str:
     """What a drain would move, and what has no other node."""
     views = [await _node(client, name) for name in nodes]
     others = [
@@ -244,7 +244,7 @@ async def _consequence(client: "Client", nodes: tuple[str, ...]) -> str:
     return f"{start} to {count(len(others), 'other ready node')}."
 
 
-async def _name_global_services(client: "Client", nodes: tuple[str, ...]) -> None:
+async def _name_global_services(client: Client, nodes: tuple[str, ...]) -> None:
     """Name the global services that run on the nodes: a drain stops them, with or without data."""
     found = []
     for view in await client.services(Query(kind="services")):
@@ -261,7 +261,7 @@ async def _name_global_services(client: "Client", nodes: tuple[str, ...]) -> Non
         )
 
 
-async def _until_empty(client: "Client", nodes: tuple[str, ...]) -> None:
+async def _until_empty(client: Client, nodes: tuple[str, ...]) -> None:
     screen = Screen()
     most: dict[str, int] = {}
     told: set[str] = set()
@@ -314,7 +314,7 @@ def _say_done(nodes: tuple[str, ...], views: list[NodeView]) -> None:
     warn_of_down_nodes(views)
 
 
-async def _check_not_ended(client: "Client", views: list[NodeView], begun: set[str]) -> None:
+async def _check_not_ended(client: Client, views: list[NodeView], begun: set[str]) -> None:
     """Raises Failed if a node with tasks no longer drains. Adds those that drain to *begun*."""
     for view in views:
         if view.availability == "draining":
@@ -347,7 +347,7 @@ def _awaited(view: NodeView) -> str:
     return f"{start}; {they_are} stopped {until(view.jobs_until, now())}"
 
 
-async def _obstacles(client: "Client", draining: list[NodeView]) -> list[str]:
+async def _obstacles(client: Client, draining: list[NodeView]) -> list[str]:
     """Why replicas cannot leave, as in `status`."""
     found = [f"{view.name} cannot be drained: {why}" for view in draining for why in view.obstacles]
     names = [view.name for view in draining]

@@ -30,13 +30,13 @@ CONFIG_BYTES_MAX: Final = 1024 * 1024
 """A larger Git configuration is not read."""
 
 
-def project_of(loaded: "Loaded", *, takes_over: bool) -> Project:
+def project_of(loaded: Loaded, *, takes_over: bool) -> Project:
     """The project of a manifest, as sent to the servers."""
     origin = "" if loaded.named_after is None else origin_of(loaded.named_after, gethostname())
     return Project(origin, takes_over)
 
 
-async def is_of_other_project(client: "Client", environment: str, here: "Declared") -> bool:
+async def is_of_other_project(client: Client, environment: str, here: Declared) -> bool:
     """Whether the app of that name was applied from another project than the one *here*.
 
     Only the servers know the project of an app. They compare it first when they plan, so this asks
@@ -92,7 +92,7 @@ def _git_folder(path: Path) -> Path | None:
         found = path.parent / named.strip()
         common = found / "commondir"
         return found / common.read_text().strip() if common.is_file() else found
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 
@@ -105,7 +105,7 @@ def _remote(git: Path) -> str:
             config.read_string(
                 "\n".join(line.strip() for line in file.read(CONFIG_BYTES_MAX).split("\n"))
             )
-    except (OSError, ValueError, configparser.Error):
+    except OSError, ValueError, configparser.Error:
         return ""
     remotes = {
         name: config.get(name, "url", fallback="") or ""

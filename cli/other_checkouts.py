@@ -20,7 +20,7 @@ under its own name."""
 _ALL_READ: Final = 0o004
 
 
-def check_checkout(now: AppSpec, spec: AppSpec, loaded: "Loaded") -> None:
+def check_checkout(now: AppSpec, spec: AppSpec, loaded: Loaded) -> None:
     """Compare the services that run *now* with those of *spec*, and warn. Raises InvalidInput if
     one would lose its files."""
     refuse_emptied_folders(now, spec, loaded.given.not_sent)
@@ -43,7 +43,7 @@ def check_checkout(now: AppSpec, spec: AppSpec, loaded: "Loaded") -> None:
         )
 
 
-def _from_usual_file(old: ContainerSpec, new: ContainerSpec, loaded: "Loaded") -> Iterator[str]:
+def _from_usual_file(old: ContainerSpec, new: ContainerSpec, loaded: Loaded) -> Iterator[str]:
     """The variables and files that change to a value which the environment could override."""
     usual = loaded.usual_values
     parts = [one for one in usual.values() if len(one) >= PART_CHARACTERS_MIN]

@@ -161,7 +161,7 @@ def as_json(value: object) -> Json:
     raise TypeError(f"{type(value).__name__} has no form in JSON")
 
 
-def _record(value: "DataclassInstance") -> dict[str, Json]:
+def _record(value: DataclassInstance) -> dict[str, Json]:
     times = _times(type(value))
     body: dict[str, Json] = {}
     for field in fields(value):

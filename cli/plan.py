@@ -169,10 +169,10 @@ class _Wishes(NamedTuple):
     remove_orphans: bool
 
 
-async def _preview_again(client: "Client", planned: "Planned") -> PlanView:
+async def _preview_again(client: Client, planned: Planned) -> PlanView:
     """Preview a saved plan again."""
 
-    async def plan(request: "ApplyRequest", seen: Seen) -> PlanView:
+    async def plan(request: ApplyRequest, seen: Seen) -> PlanView:
         del seen
         return await client.plan(request)
 
@@ -180,10 +180,10 @@ async def _preview_again(client: "Client", planned: "Planned") -> PlanView:
     return await merge_later_releases(client, request, seen, plan)
 
 
-def _planned(scope: Scope, loaded: "Loaded", wishes: _Wishes) -> "tuple[PlanView, Planned]":
+def _planned(scope: Scope, loaded: Loaded, wishes: _Wishes) -> tuple[PlanView, Planned]:
     """The effects of applying the manifest, and the request for it. Raises OrbError."""
 
-    async def work(client: "Client") -> "tuple[PlanView, Planned]":
+    async def work(client: Client) -> tuple[PlanView, Planned]:
         from cli.client import apply_request
         from cli.images import ImageOptions, resolve_images
         from cli.origin import project_of
@@ -205,7 +205,7 @@ def _planned(scope: Scope, loaded: "Loaded", wishes: _Wishes) -> "tuple[PlanView
         )
         request.reserving.extend(loaded.reserving)
 
-        async def plan(request: "ApplyRequest", seen: Seen) -> "tuple[PlanView, Planned]":
+        async def plan(request: ApplyRequest, seen: Seen) -> tuple[PlanView, Planned]:
             services = tuple(one.name for one in app.services)
             return await client.plan(request), Planned(request, seen.spec, services)
 

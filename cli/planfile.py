@@ -91,7 +91,7 @@ def _is_plan(content: bytes) -> bool:
         return True
     try:
         return bool(json.loads(content)["kind"] == KIND)
-    except (ValueError, KeyError, TypeError, RecursionError):
+    except ValueError, KeyError, TypeError, RecursionError:
         return False
 
 

@@ -98,7 +98,7 @@ def running_in(directory: Path) -> Running:
     """The content of `processes.json`; empty if there is none."""
     try:
         kept = json.loads((directory / "processes.json").read_text(encoding="utf-8"))
-    except (FileNotFoundError, ValueError):
+    except FileNotFoundError, ValueError:
         return Running()
     return Running(
         supervisor=Process(*kept["supervisor"]),

@@ -21,7 +21,7 @@ READ_MAX: Final = 2_000
 """Notes that are remembered; the oldest are shown again."""
 
 
-def unread(app: str, notes: "Iterable[Diagnostic]") -> "list[Diagnostic]":
+def unread(app: str, notes: Iterable[Diagnostic]) -> list[Diagnostic]:
     """The notes that are new for this app; marks them as shown, if that can be stored."""
     found = {_key(app, note): note for note in notes}
     if not found:
@@ -38,7 +38,7 @@ def unread(app: str, notes: "Iterable[Diagnostic]") -> "list[Diagnostic]":
     return [found[key] for key in new]
 
 
-def _key(app: str, note: "Diagnostic") -> str:
+def _key(app: str, note: Diagnostic) -> str:
     """The key ignores the line, which may change, but not the text."""
     words = (app, str(Path(note.place.file).absolute()), note.message)
     return hashlib.sha256("\0".join(words).encode(errors="replace")).hexdigest()[:16]

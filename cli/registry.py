@@ -58,7 +58,7 @@ def login(scope: Scope, *, host: str, username: str) -> None:
             remedy="use a shorter token, or `docker login` on the nodes",
         )
 
-    async def work(client: "Client") -> bool:
+    async def work(client: Client) -> bool:
         return await client.set_secret(environment, name, content) is not None
 
     if scope.run(work):
@@ -88,7 +88,7 @@ def ls(scope: Scope, *, output: str) -> None:
     """List the registries with a stored login."""
     query = Query(kind="secrets", environment=scope.filter_environment)
 
-    async def work(client: "Client") -> list["View"]:
+    async def work(client: Client) -> list[View]:
         found = await client.get(query)
         return [one for one in found if getattr(one, "name", "").startswith(LOGIN_PREFIX)]
 

@@ -16,8 +16,8 @@ if TYPE_CHECKING:
 
 @asynccontextmanager
 async def printing_releases(
-    client: "Client", environment: str, made: "Sequence[AppliedRelease]", output: str
-) -> "AsyncIterator[None]":
+    client: Client, environment: str, made: Sequence[AppliedRelease], output: str
+) -> AsyncIterator[None]:
     """Print the releases at the end, also after an error. If no server answers, that error stays;
     without one it raises StillGoing, because the releases have not failed."""
     import asyncio
@@ -35,7 +35,7 @@ async def printing_releases(
 
 
 async def _print(
-    client: "Client", environment: str, made: "Sequence[AppliedRelease]", output: str
+    client: Client, environment: str, made: Sequence[AppliedRelease], output: str
 ) -> None:
     if output == "table":
         return

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 async def wait_for_others(
-    client: "Client", releases: "Sequence[ReleaseView]", mine: frozenset[str], seconds: float
+    client: Client, releases: Sequence[ReleaseView], mine: frozenset[str], seconds: float
 ) -> None:
     """Wait for a running or paused release that only changes parts other than *mine*, because a new
     release would continue it. Raises Failed after *seconds*: nothing continues then."""
@@ -50,18 +50,18 @@ async def wait_for_others(
         ) from None
 
 
-def _is_under_way(release: "ReleaseView") -> bool:
+def _is_under_way(release: ReleaseView) -> bool:
     return release.status == "rolling" or (release.status == "paused" and bool(paused_by(release)))
 
 
-async def takes_steps(client: "Client", release: "ReleaseView") -> bool:
+async def takes_steps(client: Client, release: ReleaseView) -> bool:
     """Whether the release has steps, so that it may take hours."""
     query = Query(kind="rollouts", environment=release.environment, app=release.app)
     views = cast("tuple[RolloutView, ...]", await client.get(query))
     return any(view.step for view in views)
 
 
-async def _until_over(client: "Client", release: "ReleaseView") -> None:
+async def _until_over(client: Client, release: ReleaseView) -> None:
     query = Query(kind="releases", environment=release.environment, app=release.app, limit=1)
     async for found in client.watch(query):
         views = cast("tuple[ReleaseView, ...]", found)

@@ -17,7 +17,7 @@ _APPLIED: Final = "release.made"
 
 
 async def check_not_restored(
-    client: "Client", change: str, is_command: "Callable[[EventView], bool]"
+    client: Client, change: str, is_command: Callable[[EventView], bool]
 ) -> None:
     """Raises Failed if no command since the last restore explains that the *change* is gone."""
     for event in reversed(await _events(client)):
@@ -27,7 +27,7 @@ async def check_not_restored(
             raise _lost(change)
 
 
-async def check_applied_again(client: "Client", environment: str, app: str) -> None:
+async def check_applied_again(client: Client, environment: str, app: str) -> None:
     """Raises Failed if a deleted app exists because of a restore, not of a later `apply`."""
     events = await _events(client)
     restored = [at for at, event in enumerate(events) if event.kind == _RECOVERED]
@@ -47,7 +47,7 @@ async def check_applied_again(client: "Client", environment: str, app: str) -> N
         raise _lost(f"the deletion of {app}")
 
 
-async def _events(client: "Client") -> "tuple[EventView, ...]":
+async def _events(client: Client) -> tuple[EventView, ...]:
     return cast("tuple[EventView, ...]", await client.get(Query(kind="events", limit=KEPT_MAX)))
 
 
@@ -58,7 +58,7 @@ def _lost(change: str) -> Failed:
     )
 
 
-async def fail_drain(client: "Client", node: str, otherwise: str) -> None:
+async def fail_drain(client: Client, node: str, otherwise: str) -> None:
     """Raises Failed for a drain that has been ended; *otherwise* is the message for a command."""
     kinds = {"node.active", "node.cordoned"}
     await check_not_restored(

@@ -34,7 +34,7 @@ class Declared:
     """The current release when the `apply` began, or when its plan was made."""
 
     @classmethod
-    def of(cls, request: "ApplyRequest", services: Collection[str]) -> "Declared":
+    def of(cls, request: ApplyRequest, services: Collection[str]) -> Declared:
         """What the request declares for these services."""
         from orb.wire import to_record
 
@@ -45,7 +45,7 @@ class Declared:
         """Raises Failed if a rollback has taken back one of the services meanwhile."""
         self._check(now, "nothing was applied")
 
-    async def check_after(self, client: "Client", environment: str) -> None:
+    async def check_after(self, client: Client, environment: str) -> None:
         """The same, once the release is done."""
         try:
             now = await current_app(client, environment, self.spec.name)
@@ -79,14 +79,14 @@ class Declared:
                     f"{plain(lost)} that this manifest declares; the rest runs"
                 )
 
-    def _lost(self, now: Seen, back: "ReleaseView") -> str:
+    def _lost(self, now: Seen, back: ReleaseView) -> str:
         """The declared services that *back* has changed, and that now differ."""
         differing = touched(now.spec, self.spec, self.reserving) if now.spec else frozenset[str]()
         return ", ".join(sorted(differing.intersection(self.services, changed_parts(back))))
 
 
 async def undos_that_also_scale(
-    client: "Client", releases: "Sequence[ReleaseView]", number: int
+    client: Client, releases: Sequence[ReleaseView], number: int
 ) -> set[int]:
     """If release *number* only scaled services: the later undos that changed their counts together
     with a version. Releases do not tell that, and the undo of a single service keeps its count."""
@@ -105,7 +105,7 @@ async def undos_that_also_scale(
     return found
 
 
-def warn_of_rollback(current: "ReleaseView") -> None:
+def warn_of_rollback(current: ReleaseView) -> None:
     """Warn if the current release is an automatic rollback: who waits for it may take its success
     for that of their own release."""
     if current.automatic:
@@ -117,7 +117,7 @@ def warn_of_rollback(current: "ReleaseView") -> None:
         warn_of_spared(current)
 
 
-def warn_of_spared(rollback: "ReleaseView") -> None:
+def warn_of_spared(rollback: ReleaseView) -> None:
     """Name the databases that a rollback has kept: it has not simply restored its release."""
     if rollback.spared:
         them = "it" if len(rollback.spared) == 1 else "them"
@@ -157,7 +157,7 @@ def remedy_for_failure(known: ReleaseState) -> str:
     )
 
 
-def _changed_since(undo: "ReleaseView", releases: "Sequence[ReleaseView]") -> set[str]:
+def _changed_since(undo: ReleaseView, releases: Sequence[ReleaseView]) -> set[str]:
     """The parts with lasting changes between the release that *undo* restores and itself."""
     between = (view for view in releases if undo.restores < view.number < undo.number)
     lasting = (v for v in between if not (v.automatic or v.status == "failed" or is_scaled(v)))

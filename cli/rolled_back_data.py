@@ -20,8 +20,8 @@ if TYPE_CHECKING:
 
 @asynccontextmanager
 async def checking_rollbacks(
-    client: "Client", environment: str, declared: "Declared", *, waits: bool
-) -> "AsyncIterator[None]":
+    client: Client, environment: str, declared: Declared, *, waits: bool
+) -> AsyncIterator[None]:
     """Compare the app with the manifest after the wait for its release. Raises Failed."""
     try:
         yield
@@ -36,7 +36,7 @@ async def checking_rollbacks(
         raise
 
 
-def _remedies(declared: "Declared", now: Seen) -> "Iterator[str]":
+def _remedies(declared: Declared, now: Seen) -> Iterator[str]:
     """One for each database that a rollback has taken off its data, or has left unable to start."""
     back = next((view for view in now.releases if view.current and view.automatic), None)
     if back is None or back.number <= declared.release or now.spec is None:

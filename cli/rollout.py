@@ -57,7 +57,7 @@ def status(scope: Scope, *, name: str, once: bool, output: str, timeout: float) 
     """
     environment = scope.environment
 
-    async def work(client: "Client") -> None:
+    async def work(client: Client) -> None:
         app = (await find_app(client, environment, name)).app
         views = await client.get(Query(kind="rollouts", environment=environment, app=app))
         if output != "table":
@@ -78,7 +78,7 @@ def status(scope: Scope, *, name: str, once: bool, output: str, timeout: float) 
     scope.run(work)
 
 
-async def _current(client: "Client", environment: str, app: str) -> ReleaseView:
+async def _current(client: Client, environment: str, app: str) -> ReleaseView:
     found = await _releases(client, environment, app, limit=1)
     if not found:
         raise NotFound(f"{app} has just been deleted")
@@ -86,7 +86,7 @@ async def _current(client: "Client", environment: str, app: str) -> ReleaseView:
 
 
 async def _releases(
-    client: "Client", environment: str, app: str, *, number: str = "", limit: int = 0
+    client: Client, environment: str, app: str, *, number: str = "", limit: int = 0
 ) -> tuple[ReleaseView, ...]:
     query = Query(kind="releases", environment=environment, app=app, name=number, limit=limit)
     return cast("tuple[ReleaseView, ...]", await client.get(query))
@@ -137,7 +137,7 @@ def promote(scope: Scope, *, name: str, whole: bool, expected: int | None, yes: 
 def _change_rollout(
     scope: Scope, name: str, wish: str, done: str, already: str, *, expected: int | None = None
 ) -> AppliedRelease:
-    async def work(client: "Client") -> AppliedRelease:
+    async def work(client: Client) -> AppliedRelease:
         app, service = await find_app(client, scope.environment, name, changes=True)
         if service and wish == "resume":
             _note_whole_resume(await _current(client, scope.environment, app), service)
@@ -170,7 +170,7 @@ def _note_whole_resume(release: ReleaseView, service: str) -> None:
     note(f"this resumes all services of {release.app}, not only {service}{again}")
 
 
-async def _other_steps(client: "Client", environment: str, name: str) -> str:
+async def _other_steps(client: Client, environment: str, name: str) -> str:
     """A message if the name is a service, and promoting it approves the steps of others too."""
     app, service = await find_app(client, environment, name, changes=True)
     query = Query(kind="rollouts", environment=environment, app=app)
@@ -208,7 +208,7 @@ def restart(
     """
     environment = scope.environment
 
-    async def work(client: "Client") -> None:
+    async def work(client: Client) -> None:
         meant = [await of_container_name(client, environment, one, changes=True) for one in names]
         found = [await find_app(client, environment, name, changes=True) for name in meant or ("",)]
         apps = {each.app for each in found}
@@ -231,7 +231,7 @@ def restart(
     scope.run(work)
 
 
-async def _note_service_of_same_name(client: "Client", environment: str, app: str) -> None:
+async def _note_service_of_same_name(client: Client, environment: str, app: str) -> None:
     """In Compose, and for `logs` and `scale`, the name of the app would mean that service."""
     views = await client.services(Query(kind="services", environment=environment, app=app))
     if len(views) > 1 and any(view.name == app for view in views):
@@ -239,7 +239,7 @@ async def _note_service_of_same_name(client: "Client", environment: str, app: st
 
 
 async def _without_finished_jobs(
-    client: "Client", environment: str, app: str, named: "Collection[str]"
+    client: Client, environment: str, app: str, named: Collection[str]
 ) -> tuple[str, ...]:
     """The services of an app without unnamed one-off ones; empty for all, or if only such exist."""
     found = await client.describe(environment, app, "app")
@@ -271,7 +271,7 @@ def history(scope: Scope, *, name: str, limit: int, output: str) -> None:
     """List the kept releases of an app with their changes, newest first."""
     environment = scope.environment
 
-    async def work(client: "Client") -> tuple[ReleaseView, ...]:
+    async def work(client: Client) -> tuple[ReleaseView, ...]:
         app = (await find_app(client, environment, name, strict=False)).app
         return await _releases(client, environment, app, limit=limit or KEPT_MAX)
 
@@ -303,7 +303,7 @@ def describe_release(scope: Scope, word: str, output: str) -> None:
     name, number = split_release(word)
     environment = scope.environment
 
-    async def work(client: "Client") -> ReleaseView:
+    async def work(client: Client) -> ReleaseView:
         app = (await find_app(client, environment, name, strict=False)).app
         asked = "" if number is None else str(number)
         found = await _releases(client, environment, app, number=asked, limit=1)

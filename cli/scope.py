@@ -6,7 +6,7 @@ import sys
 from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Concatenate, Final, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Concatenate, Final
 
 import click
 from click.core import ParameterSource
@@ -31,9 +31,6 @@ from orb.spec import DEFAULT_ENVIRONMENT
 if TYPE_CHECKING:
     from cli.client import Client
 
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 PATIENCE: Final = "10m"
 ONE_LOOK_S: Final = 2.0
@@ -134,7 +131,7 @@ class Scope:
         self.context()
         confirm(consequence, yes=yes)
 
-    def run(self, work: "Callable[[Client], Coroutine[None, None, T]]") -> T:
+    def run[T](self, work: Callable[[Client], Coroutine[None, None, T]]) -> T:
         """Run *work* with a client of the cluster. Raises OrbError."""
         from cli.channels import Channels
         from cli.client import Client
@@ -154,7 +151,7 @@ class Scope:
             raise _first(group) from group
 
 
-def _run(work: Coroutine[None, None, T]) -> T:
+def _run[T](work: Coroutine[None, None, T]) -> T:
     """Run *work* on the one event loop of this command. gRPC may report late that it gave up a dead
     server, and would print an error if that loop were closed and another one ran."""
     import asyncio
@@ -187,12 +184,12 @@ context_option = click.option(
 )
 
 
-def with_scope(command: Callable[Concatenate[Scope, P], None]) -> Callable[..., None]:
+def with_scope[**P](command: Callable[Concatenate[Scope, P], None]) -> Callable[..., None]:
     """Add `--context` and `-e/--env` to a command, which gets a Scope as its first argument."""
     return environment_option(with_scope_of(command))
 
 
-def with_scope_of(command: Callable[Concatenate[Scope, P], None]) -> Callable[..., None]:
+def with_scope_of[**P](command: Callable[Concatenate[Scope, P], None]) -> Callable[..., None]:
     """Like `with_scope`, for a command that defines its own option for `environment_name`."""
 
     @context_option
@@ -267,7 +264,7 @@ def _which_cluster() -> str:
     return f"Cluster {scope.context().name}: "
 
 
-async def finish(
+async def finish[T](
     work: Awaitable[T],
     seconds: float | None,
     what: str,

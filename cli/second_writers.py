@@ -30,7 +30,7 @@ share_data_option = click.option(
 
 
 def refuse_second_writers(
-    spec: AppSpec, now: AppSpec, loaded: "Loaded", ended: "Collection[str]", *, keep: bool
+    spec: AppSpec, now: AppSpec, loaded: Loaded, ended: Collection[str], *, keep: bool
 ) -> None:
     """Check the services that *spec* leaves as they are *now*, unless they have *ended*. With
     *keep* they may be those of another manifest, so only a likely rename is refused, and a
@@ -55,7 +55,7 @@ def refuse_second_writers(
 
 
 def refuse_beside_unselected(
-    spec: AppSpec, now: AppSpec, loaded: "Loaded", ended: "Collection[str]"
+    spec: AppSpec, now: AppSpec, loaded: Loaded, ended: Collection[str]
 ) -> None:
     """Check the databases that stay as they are *now* because no enabled profile selects them: one
     may have been moved into a profile to retire it. Raises InvalidInput."""

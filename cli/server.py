@@ -84,7 +84,7 @@ def add(scope: Scope, *, new: str, timeout: float) -> None:
     """
     chosen = read_new(new)
 
-    async def work(client: "Client") -> None:
+    async def work(client: Client) -> None:
         outlast_readers()  # the servers do not finish this change by themselves
         address = await _join_in_time(client, chosen, "", timeout)
         update_context(client.context, adding(address))
@@ -105,7 +105,7 @@ def remove(scope: Scope, *, name: str, yes: bool) -> None:
     check_removal(view, gone)
     confirm(consequence(view, gone), yes=yes)
 
-    async def work(client: "Client") -> None:
+    async def work(client: Client) -> None:
         await client.remove_server(name)
         update_context(client.context, removing(view, gone.address))
 
@@ -149,7 +149,7 @@ def replace(scope: Scope, *, old: str, new: str, yes: bool, timeout: float) -> N
             yes=yes,
         )
 
-    async def work(client: "Client") -> None:
+    async def work(client: Client) -> None:
         outlast_readers()
         if gone is not None and old == chosen.name and not begun:
             await _remove_old(client, view, old, str(chosen.place.client))
@@ -163,7 +163,7 @@ def replace(scope: Scope, *, old: str, new: str, yes: bool, timeout: float) -> N
     scope.run(work)
 
 
-async def _remove_old(client: "Client", view: StatusView, name: str, reused: str = "") -> bool:
+async def _remove_old(client: Client, view: StatusView, name: str, reused: str = "") -> bool:
     """Remove a server; returns whether it was a member. Its address leaves the context at once,
     unless it is *reused*: a repeated command would not know it."""
     is_changed = await client.remove_server(name)
@@ -184,7 +184,7 @@ def _check_address(view: StatusView, new: New) -> None:
             )
 
 
-async def _status_and_membership(client: "Client", old: str, new: New) -> tuple[StatusView, bool]:
+async def _status_and_membership(client: Client, old: str, new: New) -> tuple[StatusView, bool]:
     """The status, and whether *new* is already a member because of an earlier attempt."""
     view = await client.status()
     there = _find(view, new.name)
@@ -216,7 +216,7 @@ def read_new(text: str) -> New:
         ) from None
 
 
-async def _join_in_time(client: "Client", new: New, leaves: str, seconds: float) -> str:
+async def _join_in_time(client: Client, new: New, leaves: str, seconds: float) -> str:
     """Like `_join`. Raises StillGoing after so many *seconds*."""
     from cli.queries import StillGoing
 
@@ -230,7 +230,7 @@ async def _join_in_time(client: "Client", new: New, leaves: str, seconds: float)
         raise
 
 
-async def _join(client: "Client", new: New, leaves: str) -> str:
+async def _join(client: Client, new: New, leaves: str) -> str:
     """Add *new*, wait until it has caught up, remove *leaves*, and make *new* a voter. Returns its
     address for clients."""
     import asyncio
@@ -267,7 +267,7 @@ async def _join(client: "Client", new: New, leaves: str) -> str:
         await asyncio.sleep(LOOK_AGAIN_S)
 
 
-async def _add(client: "Client", new: New) -> None:
+async def _add(client: Client, new: New) -> None:
     """Add *new*, unless an earlier attempt has done that. Raises Conflict."""
     try:
         await client.add_server(new.name, str(new.place.client), str(new.place.peer))
@@ -298,7 +298,7 @@ def _address_of(view: StatusView, new: New) -> str:
 
 
 async def _take_next_step(
-    client: "Client", view: StatusView, new: New, leaves: str, needed: int
+    client: Client, view: StatusView, new: New, leaves: str, needed: int
 ) -> tuple[str, bool]:
     """Do the next possible step; returns a line for the user, and whether it was the last one.
 
@@ -348,7 +348,7 @@ def _how_to_replace(new: New) -> str:
     return f"start it with `join`, then `orbctl server replace {new.name} {new.name}=HOST`"
 
 
-async def _give_vote(client: "Client", view: StatusView, new: New, leaves: str) -> tuple[str, bool]:
+async def _give_vote(client: Client, view: StatusView, new: New, leaves: str) -> tuple[str, bool]:
     """The next step once *new* has all data. *leaves* goes first, unless a majority needs it."""
     goes_later = is_needed(view, leaves)
     try:
@@ -364,7 +364,7 @@ async def _give_vote(client: "Client", view: StatusView, new: New, leaves: str) 
 
 
 async def _remove_last(
-    client: "Client", view: StatusView, new: ServerView, leaves: str
+    client: Client, view: StatusView, new: ServerView, leaves: str
 ) -> tuple[str, bool]:
     """The last step if the new server has got its vote first."""
     old = _find(view, leaves)

@@ -30,5 +30,5 @@ def _is_same(one: str, other: str) -> bool:
 def _ips(host: str) -> set[object]:
     try:
         return {found[4][0] for found in socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)}
-    except (OSError, UnicodeError):  # only the cluster may be able to resolve it
+    except OSError, UnicodeError:  # only the cluster may be able to resolve it
         return set()

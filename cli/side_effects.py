@@ -36,7 +36,7 @@ def ask_or_warn_of(said: str, *, yes: bool) -> None:
 
 
 async def what_resumes(
-    client: "Client", environment: str, app: str, replaced: "Collection[str]" = ()
+    client: Client, environment: str, app: str, replaced: Collection[str] = ()
 ) -> str:
     """A message if the next release continues one that is paused or has failed; else empty. If it
     has *replaced* the versions of some services, only the others count."""
@@ -53,7 +53,7 @@ async def what_resumes(
     )
 
 
-def _what_is_retried(views: "Iterable[RolloutView]") -> str:
+def _what_is_retried(views: Iterable[RolloutView]) -> str:
     """A message if the next release takes up steps that have failed; else empty."""
     failed = [view for view in views if view.status == "failed" and view.step]
     if not failed:
@@ -66,7 +66,7 @@ def _what_is_retried(views: "Iterable[RolloutView]") -> str:
 
 
 async def what_is_scaled_back(
-    client: "Client", environment: str, app: str, number: int | None, *, with_secrets: bool
+    client: Client, environment: str, app: str, number: int | None, *, with_secrets: bool
 ) -> str:
     """A message if an undo of the whole app gives finished work its replicas back; else empty. It
     does not wait for long, because an undo is urgent: the answer of the servers names it too."""
@@ -83,7 +83,7 @@ async def what_is_scaled_back(
 
 
 async def what_runs_again(
-    client: "Client", environment: str, app: str, changed: "Collection[str]"
+    client: Client, environment: str, app: str, changed: Collection[str]
 ) -> str:
     """A message if finished tasks run again with the *changed* services; else empty."""
     found = await client.describe(environment, app, "app")
@@ -94,7 +94,7 @@ async def what_runs_again(
     return names and f"this also runs {names} again, because of `restart: true` in `depends_on`"
 
 
-async def what_stops_serving(client: "Client", view: "ServiceView", count: int) -> str:
+async def what_stops_serving(client: Client, view: ServiceView, count: int) -> str:
     """A message if only replicas that are not ready remain of a service with data, or of one of its
     sidecars; else empty. Other surplus replicas serve on."""
     if not (0 < count < view.desired and view.ready):
@@ -115,7 +115,7 @@ async def what_stops_serving(client: "Client", view: "ServiceView", count: int) 
     return ""
 
 
-async def _first_ready(client: "Client", view: "ServiceView") -> int:
+async def _first_ready(client: Client, view: ServiceView) -> int:
     """The lowest number of a ready replica; 0 if all or none are ready."""
     if not 0 < view.ready < view.desired:
         return 0

@@ -3,19 +3,18 @@
 import contextlib
 import signal
 import threading
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     import asyncio
     from collections.abc import Callable, Iterator
 
-T = TypeVar("T")
 STOP_S: Final = 5.0
 """How long a signal waits for a thread to stop, in seconds."""
 
 
 @contextlib.contextmanager
-def postponed_end() -> "Iterator[asyncio.Event]":
+def postponed_end() -> Iterator[asyncio.Event]:
     """Hold these signals back until the `with` block ends; the event tells it to hurry. A signal
     that is ignored, as under `nohup`, stays so. An error of the block ends the command instead."""
     import asyncio
@@ -43,7 +42,7 @@ def postponed_end() -> "Iterator[asyncio.Event]":
 class _Ending:
     """A signal handler that runs steps and then lets the signal end the command."""
 
-    def __init__(self, step: "Callable[[], None]", outer: object) -> None:
+    def __init__(self, step: Callable[[], None], outer: object) -> None:
         self.steps: list[Callable[[], None]] = [step]
         if isinstance(outer, _Ending):
             self.steps += outer.steps
@@ -60,7 +59,7 @@ class _Ending:
 
 
 @contextlib.contextmanager
-def before_end(step: "Callable[[], None]") -> "Iterator[None]":
+def before_end(step: Callable[[], None]) -> Iterator[None]:
     """Run *step* before a signal ends the command in this block, then the steps of the blocks
     around it. Needs no event loop."""
     is_main = threading.current_thread() is threading.main_thread()
@@ -79,7 +78,7 @@ def before_end(step: "Callable[[], None]") -> "Iterator[None]":
             signal.signal(number, outer)
 
 
-async def in_thread(work: "Callable[[threading.Event], T]") -> T:
+async def in_thread[T](work: Callable[[threading.Event], T]) -> T:
     """Run *work* in a thread. Its event tells it to stop: when this is cancelled, and before a
     signal ends the command."""
     import asyncio

@@ -42,7 +42,7 @@ def status(scope: Scope, *, output: str, watch: bool, stale: bool) -> None:
     """
     suggest_environment(None)
 
-    async def once(client: "Client") -> None:
+    async def once(client: Client) -> None:
         view = await client.status(stale=stale)
         if output in {"json", "yaml"}:
             print_document(single("status", view), output)
@@ -50,7 +50,7 @@ def status(scope: Scope, *, output: str, watch: bool, stale: bool) -> None:
         for line in await _summary_lines(client, view, output, stale=stale):
             click.echo(line)
 
-    async def for_ever(client: "Client") -> None:
+    async def for_ever(client: Client) -> None:
         screen = Screen()
         async for view in client.watch_status():
             if output in {"json", "yaml"}:
@@ -63,7 +63,7 @@ def status(scope: Scope, *, output: str, watch: bool, stale: bool) -> None:
 
 
 async def _summary_lines(
-    client: "Client", view: StatusView, output: str, *, stale: bool
+    client: Client, view: StatusView, output: str, *, stale: bool
 ) -> list[str]:
     services = await client.services(Query(kind="services", stale=stale))
     if output == "name":
@@ -77,8 +77,8 @@ async def _summary_lines(
 def page(
     context: str,
     view: StatusView,
-    services: "Sequence[ServiceView]",
-    nodes: "Sequence[View]" = (),
+    services: Sequence[ServiceView],
+    nodes: Sequence[View] = (),
     *,
     wide: bool = False,
 ) -> list[str]:
@@ -107,15 +107,13 @@ def page(
     return [in_scope(line) for line in lines]
 
 
-def _without_problems(
-    view: StatusView, services: "Sequence[ServiceView]"
-) -> "Sequence[ServiceView]":
+def _without_problems(view: StatusView, services: Sequence[ServiceView]) -> Sequence[ServiceView]:
     """The services without messages that the problems repeat."""
     told = "\n".join(view.problems)
     return [replace(one, message="") if one.message in told else one for one in services]
 
 
-def _selected_services(services: "Sequence[ServiceView]") -> "Sequence[ServiceView]":
+def _selected_services(services: Sequence[ServiceView]) -> Sequence[ServiceView]:
     """All services; if there are very many, only those with problems."""
     if len(services) <= SERVICES_SHOWN_MAX:
         return services
@@ -127,7 +125,7 @@ def _row(title: str, text: str) -> str:
     return f"{click.style(title.ljust(9), bold=True)} {text}"
 
 
-def _nodes(counts: "Mapping[str, int]") -> str:
+def _nodes(counts: Mapping[str, int]) -> str:
     total, ready = counts.get("total", 0), counts.get("ready", 0)
     others = [
         f"{number} {coloured(state)}"
@@ -137,7 +135,7 @@ def _nodes(counts: "Mapping[str, int]") -> str:
     return ", ".join([f"{ready} of {total} ready", *others])
 
 
-def _services(counts: "Mapping[str, int]") -> str:
+def _services(counts: Mapping[str, int]) -> str:
     total, healthy = counts.get("total", 0), counts.get("healthy", 0)
     replicas = f"{counts.get('ready', 0)} of {counts.get('desired', 0)} replicas ready"
     return f"{healthy} of {total} healthy, {replicas}" if total else "none yet"

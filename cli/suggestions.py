@@ -51,7 +51,7 @@ def suggest_environment(environment: str | None) -> None:
         data[OPTIONS] = data[OPTIONS][0], environment
 
 
-async def suggest_for_all(client: "Client", *, stale: bool = False) -> None:
+async def suggest_for_all(client: Client, *, stale: bool = False) -> None:
     """Prepare the suggestions of a command about all environments. The servers name none if only
     the default one has apps, but the context may choose another."""
     suggest_environment(None)

@@ -158,7 +158,7 @@ def is_redirected(stream: IO[str]) -> bool:
     """Whether the stream is a file, a pipe or a device other than a terminal."""
     try:
         return not os.isatty(stream.fileno())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
 
 
@@ -170,7 +170,7 @@ def has_input(stream: IO[str]) -> bool:
         if stat.S_ISREG(status.st_mode):
             return status.st_size > 0 and os.lseek(descriptor, 0, os.SEEK_CUR) == 0
         waiting = fcntl.ioctl(descriptor, termios.FIONREAD, bytes(4))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return stat.S_ISFIFO(status.st_mode) and int.from_bytes(waiting, sys.byteorder) > 0
 

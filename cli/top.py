@@ -167,7 +167,7 @@ def top(scope: Scope, *, what: str, name: str, output: str, watch: bool, node: s
     environment = "" if what == "nodes" else scope.filter_environment
     query = narrowed(Query(kind=what, environment=environment, node=node), name)
 
-    async def work(client: "Client") -> None:
+    async def work(client: Client) -> None:
         meant = await with_container_name(client, query, name)
         if not watch:
             await _print_once(client, meant, name, output)
@@ -191,7 +191,7 @@ def top(scope: Scope, *, what: str, name: str, output: str, watch: bool, node: s
     scope.run(work)
 
 
-async def _print_once(client: "Client", query: Query, name: str, output: str) -> None:
+async def _print_once(client: Client, query: Query, name: str, output: str) -> None:
     found = await _fetch_usage(client, query)
     if name and not found and output == "table":
         raise missing(query.kind, name, query.environment)
@@ -200,7 +200,7 @@ async def _print_once(client: "Client", query: Query, name: str, output: str) ->
         await warn_of_unknown(client, query)
 
 
-async def _fetch_usage(client: "Client", query: Query) -> tuple[UseView, ...]:
+async def _fetch_usage(client: Client, query: Query) -> tuple[UseView, ...]:
     """The usage; older servers only know that of nodes."""
     try:
         return await client.top(query)

@@ -106,7 +106,7 @@ def undo(
         refuse_after_failed_apply(target, failed, place_of(scope))
     ask_or_warn(target, number, yes=yes, with_secrets=with_secrets)
 
-    async def work(client: "Client") -> None:
+    async def work(client: Client) -> None:
         seconds = None if detach else timeout
         await _mind_other_services(client, environment, target, seconds, yes=yes)
         await _mind_finished_work(client, scope, target, number, secrets=with_secrets, yes=yes)
@@ -128,7 +128,7 @@ def undo(
 
 
 async def _mind_finished_work(
-    client: "Client", scope: Scope, target: Target, number: int | None, *, secrets: bool, yes: bool
+    client: Client, scope: Scope, target: Target, number: int | None, *, secrets: bool, yes: bool
 ) -> None:
     """Ask if finished work gets its replicas back. An undo of some services keeps their numbers."""
     if not target.services:
@@ -138,7 +138,7 @@ async def _mind_finished_work(
 
 
 async def _mind_other_services(
-    client: "Client", environment: str, target: Target, seconds: float | None, *, yes: bool
+    client: Client, environment: str, target: Target, seconds: float | None, *, yes: bool
 ) -> None:
     """If only some services are undone, wait for the others, and say what happens to them."""
     await wait_for_paused_release(client, environment, target.app, target.services, seconds)
@@ -151,10 +151,10 @@ async def _plan(
     names: tuple[str, ...],
     number: int | None,
     expected: int | None,
-    client: "Client",
+    client: Client,
     *,
     with_secrets: bool,
-) -> "PlanView":
+) -> PlanView:
     """What the undo would change. Raises NotFound, InvalidInput, Conflict."""
     app, services = await _find_app_and_services(client, environment, names)
     if expected is not None:
@@ -168,7 +168,7 @@ async def _plan(
 
 
 async def _target(
-    client: "Client", environment: str, names: tuple[str, ...], number: int | None, *, secrets: bool
+    client: Client, environment: str, names: tuple[str, ...], number: int | None, *, secrets: bool
 ) -> Target:
     """Resolve the arguments. Raises NotFound, InvalidInput."""
     app, services = await _find_app_and_services(client, environment, names)
@@ -176,7 +176,7 @@ async def _target(
 
 
 async def _fetch(
-    client: "Client", scope: Scope, target: Target, number: int | None, *, secrets: bool
+    client: Client, scope: Scope, target: Target, number: int | None, *, secrets: bool
 ) -> bool:
     """Have nodes get the former images; return whether that took time. The undo must then not
     replace a repair that somebody has released meanwhile. Raises Failed, Conflict."""
@@ -205,7 +205,7 @@ async def _fetch(
     return await fetch_images(client, FetchImagesRequest(undo=asked), before_wait)
 
 
-async def _pause(client: "Client", target: Target) -> list[str]:
+async def _pause(client: Client, target: Target) -> list[str]:
     """Keep the release that is to be undone from reaching further replicas, and say so. It stays
     paused if the undo is given up: nobody has said that it is good. Raises OrbError."""
     seen = target.current
@@ -231,7 +231,7 @@ async def _pause(client: "Client", target: Target) -> list[str]:
 
 
 async def _find_app_and_services(
-    client: "Client", environment: str, names: tuple[str, ...]
+    client: Client, environment: str, names: tuple[str, ...]
 ) -> tuple[str, tuple[str, ...]]:
     """The app, and its services that are named after it: `shop web api`, or `web api`. A single
     name means a whole app. Raises NotFound, InvalidInput."""
@@ -252,7 +252,7 @@ async def _find_app_and_services(
 
 
 @contextmanager
-def _too_old_for(services: tuple[str, ...]) -> "Iterator[None]":
+def _too_old_for(services: tuple[str, ...]) -> Iterator[None]:
     """Explains the error of servers that cannot undo single services: they do not find the app of
     such a request. Raises Unsupported."""
     try:
@@ -267,7 +267,7 @@ def _too_old_for(services: tuple[str, ...]) -> "Iterator[None]":
 
 
 @contextmanager
-def _explain_overtaken(target: Target) -> "Iterator[None]":
+def _explain_overtaken(target: Target) -> Iterator[None]:
     """Explains a refusal that another release has caused. The same command could now revert that
     one, so the remedy asks for a number. Raises Conflict."""
     try:

@@ -34,7 +34,7 @@ class Target(NamedTuple):
     app: str
     services: tuple[str, ...]
     """The services to restore; empty for the whole app."""
-    current: "ReleaseView | None"
+    current: ReleaseView | None
     """The current release, if there is one."""
     undone: int = 0
     """The release that the current one has just undone."""
@@ -45,7 +45,7 @@ class Target(NamedTuple):
 
 
 async def target_of(
-    client: "Client",
+    client: Client,
     environment: str,
     app: str,
     services: tuple[str, ...],
@@ -71,7 +71,7 @@ async def target_of(
     return Target(app, services, current, undone, has_returned)
 
 
-async def _check_possible(client: "Client", current: "ReleaseView", *, with_secrets: bool) -> None:
+async def _check_possible(client: Client, current: ReleaseView, *, with_secrets: bool) -> None:
     """Raise the error of an impossible undo before the confirmation prompt. It does not wait for
     a slow answer: the undo itself makes the same checks."""
     import asyncio
@@ -83,9 +83,7 @@ async def _check_possible(client: "Client", current: "ReleaseView", *, with_secr
             )
 
 
-async def _skipped_secret(
-    client: "Client", current: "ReleaseView", services: tuple[str, ...]
-) -> str:
+async def _skipped_secret(client: Client, current: ReleaseView, services: tuple[str, ...]) -> str:
     """The secret whose change has made *current*, if an undo reverts an earlier change instead.
     Servers of 0.1 restore the secret."""
     import asyncio
@@ -106,7 +104,7 @@ async def _skipped_secret(
     return ""
 
 
-async def _undone_release(client: "Client", environment: str, current: "ReleaseView") -> int:
+async def _undone_release(client: Client, environment: str, current: ReleaseView) -> int:
     """The release before *current*, if *current* undid it; 0 if not, or if the check takes too
     long, because an undo is urgent."""
     import asyncio
@@ -124,7 +122,7 @@ async def _undone_release(client: "Client", environment: str, current: "ReleaseV
     return 0
 
 
-async def _has_just_returned(client: "Client", current: "ReleaseView") -> bool:
+async def _has_just_returned(client: Client, current: ReleaseView) -> bool:
     """Whether the release is an undo or a rollback that is under way or has just ended. It may take
     minutes, and `apply` only exits after it."""
     import asyncio
@@ -143,11 +141,11 @@ async def _has_just_returned(client: "Client", current: "ReleaseView") -> bool:
     return False
 
 
-def _is_new(view: "ReleaseView | EventView") -> bool:
+def _is_new(view: ReleaseView | EventView) -> bool:
     return abs(time_now() - view.time) < JUST_MS
 
 
-def refuse_after_failed_apply(target: Target, failed: "Iterable[Attempt]", place: str) -> None:
+def refuse_after_failed_apply(target: Target, failed: Iterable[Attempt], place: str) -> None:
     """Keep `apply || undo` from reverting a release that is not the failed one. Pipelines pass -y
     by habit, so that does not count. Raises Declined."""
     now = target.current

@@ -16,7 +16,7 @@ ASKS_S_MAX = 5.0
 """The longest wait for the names, in seconds."""
 
 
-async def warn_of_unplaced(client: "Client") -> None:
+async def warn_of_unplaced(client: Client) -> None:
     """Name the replicas that wait for a node, for whatever reason."""
     import asyncio
 
@@ -31,7 +31,7 @@ async def warn_of_unplaced(client: "Client") -> None:
         note(f"warning: these replicas are down and wait for a node: {plain(listed(names))}")
 
 
-async def _unplaced(client: "Client", environment: str, app: str) -> list[str]:
+async def _unplaced(client: Client, environment: str, app: str) -> list[str]:
     where = "" if environment == DEFAULT_ENVIRONMENT else f" in {environment}"
     found = await client.replicas(Query(kind="replicas", environment=environment, app=app))
     return [f"{app}.{one.name}{where}" for one in found if one.state == "pending"]

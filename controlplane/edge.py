@@ -8,7 +8,7 @@ wrapper around each method refuses.
 import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
 from functools import cache
-from typing import Final, NamedTuple, TypeAlias, TypeVar, cast
+from typing import Final, NamedTuple, cast
 from urllib.parse import unquote
 
 import grpc
@@ -22,7 +22,6 @@ from orb.ids import Millis, ServerName
 from orb.logs import Logger
 from orb.tls import Identity, created_at, end_of, parse_identity
 
-T = TypeVar("T")
 Context = grpc.aio.ServicerContext[Message, Message | bytes]
 
 REQUEST_BYTES_MAX: Final = 4 * 1024 * 1024
@@ -60,7 +59,7 @@ metadata `orb-error-exact` has the exact class."""
 
 log = Logger("edge")
 
-Handler: TypeAlias = "grpc.RpcMethodHandler[Message, Message]"
+type Handler[In, Out] = grpc.RpcMethodHandler[In, Out]
 Method = Callable[..., Awaitable[object]]
 """A method of a service: takes its request or a stream of them, and the context."""
 Call = grpc.HandlerCallDetails
@@ -114,7 +113,7 @@ class Edge:
         self._client_address = client_address
         self._called = called
 
-    async def answer(self, context: Context, work: Awaitable[T]) -> T:
+    async def answer[T](self, context: Context, work: Awaitable[T]) -> T:
         """The result of *work*; an error ends the call with its status, never with a traceback."""
         self._called(host_of(context))
         try:
@@ -172,22 +171,23 @@ class _Unreadable(NamedTuple):
         )
 
 
-class UnreadableMessageInterceptor(grpc.aio.ServerInterceptor):  # type: ignore[type-arg]  # not at run time
+class UnreadableMessageInterceptor(grpc.aio.ServerInterceptor):
     """Refuses unreadable messages with INVALID_ARGUMENT."""
 
     def __init__(self, edge: Edge) -> None:
         self._edge = edge
 
-    async def intercept_service(
+    async def intercept_service[In, Out](
         self,
-        continuation: "Callable[[Call], Awaitable[Handler | None]]",
+        continuation: Callable[[Call], Awaitable[Handler[In, Out] | None]],
         handler_call_details: Call,
-    ) -> Handler:
+    ) -> Handler[In, Out] | None:
         """Wrap the method so that it refuses unreadable messages."""
         handler = await continuation(handler_call_details)
         if handler is None or handler.request_deserializer is None:
-            return handler  # type: ignore[return-value]  # unknown to all; gRPC itself says so
-        read = _reader(handler.request_deserializer, handler_call_details.method)
+            return handler  # unknown to all; gRPC itself says so
+        reader = _reader(handler.request_deserializer, handler_call_details.method)
+        read = cast("Callable[[bytes], In]", reader)  # the method never gets an unreadable one
         write = handler.response_serializer
         if handler.unary_unary is not None:
             return grpc.unary_unary_rpc_method_handler(self._one(handler.unary_unary), read, write)
@@ -211,10 +211,8 @@ class UnreadableMessageInterceptor(grpc.aio.ServerInterceptor):  # type: ignore[
         return answer
 
 
-def _reader(
-    parse: Callable[[bytes], Message], method: str
-) -> Callable[[bytes], Message | _Unreadable]:
-    def read(data: bytes) -> Message | _Unreadable:
+def _reader[In](parse: Callable[[bytes], In], method: str) -> Callable[[bytes], In | _Unreadable]:
+    def read(data: bytes) -> In | _Unreadable:
         try:
             return parse(data)
         except DecodeError:

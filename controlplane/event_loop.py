@@ -9,7 +9,7 @@ import asyncio
 import socket
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Final, TypeVarTuple
+from typing import TYPE_CHECKING, Final
 
 from orb import telemetry
 from orb.clock import Clock
@@ -24,17 +24,16 @@ LAG_EVERY_S: Final = 0.25
 _LAG: Final = telemetry.Histogram(
     "orb.server.loop_lag", "s", "How late the event loop turns", telemetry.SECONDS
 )
-_Arguments = TypeVarTuple("_Arguments")
 
 
 class ServerLoop(asyncio.SelectorEventLoop):
     """Calls the reader of gRPC once for each waiting byte. Other readers are unchanged."""
 
-    def add_reader(
+    def add_reader[*Arguments](
         self,
-        fd: "FileDescriptorLike",
-        callback: Callable[[*_Arguments], object],
-        *args: *_Arguments,
+        fd: FileDescriptorLike,
+        callback: Callable[[*Arguments], object],
+        *args: *Arguments,
     ) -> None:
         """Call *callback* whenever *fd* has data."""
         if isinstance(fd, socket.socket) and _is_of_grpc(callback):

@@ -349,7 +349,7 @@ class Leader:
             await self._clock.sleep(TICK_MS / 1000)
         try:
             await self._agreement.propose(entry)
-        except (Unavailable, Unknown):
+        except Unavailable, Unknown:
             raise
         except OrbError as error:
             _log.failure("commands of the leader cannot be stored", error)

@@ -108,7 +108,7 @@ def _say_done(line: str) -> None:
     try:
         sys.stdout.write(f"{line}\n")
         sys.stdout.flush()
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         sys.stdout = None  # else Python tries again at its end, and changes the exit code
 
 

@@ -21,17 +21,17 @@ END_WITHIN_S: Final = 10.0
 the members or a plan first finishes what it has begun."""
 
 
-class OpenCalls(grpc.aio.ServerInterceptor):  # type: ignore[type-arg]  # not at run time
+class OpenCalls(grpc.aio.ServerInterceptor):
     """Knows the task of each call until it ends."""
 
     def __init__(self) -> None:
         self._tasks: set[asyncio.Task[object]] = set()
 
-    async def intercept_service(
+    async def intercept_service[In, Out](
         self,
-        continuation: "Callable[[Call], Awaitable[Handler]]",
+        continuation: Callable[[Call], Awaitable[Handler[In, Out] | None]],
         handler_call_details: Call,
-    ) -> Handler:
+    ) -> Handler[In, Out] | None:
         """Note the call: gRPC runs its method in the same task."""
         if task := asyncio.current_task():
             self._tasks.add(task)

@@ -2,21 +2,24 @@
 #
 #   docker build -f deploy/Dockerfile -t orb:lab .
 #
-# BASE      a Debian 12 (or newer) image; `deploy/lab/lab.sh base` makes one without a registry
+# BASE      a Debian 12 (or newer) image with Python 3.15; `deploy/lab/lab.sh base` makes one
+#           without a registry
 # PIP_FLAGS `--no-index` takes every package from build/wheels, which `lab.sh wheels` fills
-ARG BASE=debian:12-slim
+ARG BASE=python:3.15-slim
 FROM ${BASE}
+RUN python3 -c 'import sys; sys.exit(sys.version_info < (3, 15))' \
+    || { echo "The base image needs Python 3.15 or newer: name another one with BASE" >&2; exit 1; }
 # Since Debian 13, the program `docker` has a package of its own.
 RUN set -e; \
     missing=; \
-    for program in docker dockerd haproxy tini iptables nft wg wireguard-go conntrack python3 ip mount; do \
+    for program in docker dockerd haproxy tini iptables nft wg wireguard-go conntrack ip mount; do \
       command -v "$program" >/dev/null || missing="$missing $program"; \
     done; \
     if [ -n "$missing" ]; then \
       apt-get update; \
       apt-get install -y --no-install-recommends \
         ca-certificates conntrack docker.io haproxy iptables iproute2 mount nftables procps \
-        python3 python3-venv tini wireguard-go wireguard-tools; \
+        tini wireguard-go wireguard-tools; \
       command -v docker >/dev/null || apt-get install -y --no-install-recommends docker-cli; \
       rm -rf /var/lib/apt/lists/*; \
     fi

@@ -42,11 +42,11 @@ class Span(NamedTuple):
     first: int
     last: int
 
-    def overlaps(self, other: "Span") -> bool:
+    def overlaps(self, other: Span) -> bool:
         """Whether two networks have an address in common."""
         return self.first <= other.last and other.first <= self.last
 
-    def meets(self, other: "Span") -> bool:
+    def meets(self, other: Span) -> bool:
         """The former name of `overlaps`."""
         return self.overlaps(other)
 

@@ -2,10 +2,11 @@
 
 import datetime as dt
 import re
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-if TYPE_CHECKING:
-    from cryptography import x509
+lazy from cryptography import x509
+lazy from cryptography.hazmat.primitives.asymmetric import ec, ed448, rsa
+lazy from cryptography.x509.oid import AuthorityInformationAccessOID, ExtendedKeyUsageOID, NameOID
 
 _CREATED: Final = re.compile(r"urn:orb:created:([0-9]{1,12})")
 """An alternative name with the time of creation in seconds. As a DNS name, `orbctl` of 0.1 would
@@ -13,10 +14,8 @@ take it for an address of the server."""
 _COMMON_CURVES: Final = frozenset({"secp256r1", "secp384r1", "secp521r1"})
 
 
-def key_usage(*, sign_certificates: bool) -> "x509.KeyUsage":
+def key_usage(*, sign_certificates: bool) -> x509.KeyUsage:
     """What the key may do."""
-    from cryptography import x509
-
     return x509.KeyUsage(
         digital_signature=True,
         key_cert_sign=sign_certificates,
@@ -30,17 +29,13 @@ def key_usage(*, sign_certificates: bool) -> "x509.KeyUsage":
     )
 
 
-def creation_name(at: dt.datetime) -> "x509.GeneralName":
+def creation_name(at: dt.datetime) -> x509.GeneralName:
     """The alternative name for a certificate that is created *at* this time."""
-    from cryptography import x509
-
     return x509.UniformResourceIdentifier(f"urn:orb:created:{int(at.timestamp())}")
 
 
-def named_creation(certificate: "x509.Certificate") -> int | None:
+def named_creation(certificate: x509.Certificate) -> int | None:
     """The time of creation in seconds; None if the certificate does not name it."""
-    from cryptography import x509
-
     for extension in certificate.extensions:
         if isinstance(names := extension.value, x509.SubjectAlternativeName):
             for name in names.get_values_for_type(x509.UniformResourceIdentifier):
@@ -49,11 +44,8 @@ def named_creation(certificate: "x509.Certificate") -> int | None:
     return None
 
 
-def host_names(certificate: "x509.Certificate") -> tuple[str, ...]:
+def host_names(certificate: x509.Certificate) -> tuple[str, ...]:
     """Its alternative names, or else its common names. Raises ValueError."""
-    from cryptography import x509
-    from cryptography.x509.oid import NameOID
-
     try:
         found = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except (x509.DuplicateExtension, x509.UnsupportedGeneralNameType) as error:
@@ -65,25 +57,22 @@ def host_names(certificate: "x509.Certificate") -> tuple[str, ...]:
     return (*found.get_values_for_type(x509.DNSName), *addresses)
 
 
-def is_self_issued(certificate: "x509.Certificate") -> bool:
+def is_self_issued(certificate: x509.Certificate) -> bool:
     """Whether its subject is its issuer. The library cannot read names in Latin-1 or with bit
     strings, which OpenSSL accepts; such a subject differs from every issuer that it can read."""
     try:
         return certificate.issuer == certificate.subject
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return False
 
 
-def lacks_issuer(chain: "list[x509.Certificate]") -> bool:
+def lacks_issuer(chain: list[x509.Certificate]) -> bool:
     """Whether the first certificate has a link to that of its issuer, which is not in the chain.
     Without such a link, the issuer may be a private root, which needs no place there."""
-    from cryptography import x509
-    from cryptography.x509.oid import AuthorityInformationAccessOID
-
     try:
         links = chain[0].extensions.get_extension_for_class(x509.AuthorityInformationAccess).value
         subjects = [one.subject for one in chain]
-    except (x509.ExtensionNotFound, ValueError, TypeError):  # see `is_self_issued`
+    except x509.ExtensionNotFound, ValueError, TypeError:  # see `is_self_issued`
         return False
     has_link = any(one.access_method == AuthorityInformationAccessOID.CA_ISSUERS for one in links)
     return has_link and chain[0].issuer not in subjects
@@ -91,8 +80,6 @@ def lacks_issuer(chain: "list[x509.Certificate]") -> bool:
 
 def rare_key(key: object) -> str:
     """The kind of a public key with which the handshakes of common clients fail; else empty."""
-    from cryptography.hazmat.primitives.asymmetric import ec, ed448
-
     if isinstance(key, ec.EllipticCurvePublicKey):
         return "" if key.curve.name in _COMMON_CURVES else key.curve.name
     if isinstance(key, ed448.Ed448PublicKey):
@@ -100,11 +87,8 @@ def rare_key(key: object) -> str:
     return "DSA" if hasattr(key, "parameters") else ""  # the library deprecates that class
 
 
-def is_for_servers(certificate: "x509.Certificate") -> bool:
+def is_for_servers(certificate: x509.Certificate) -> bool:
     """Whether it names no purposes, or that of a server among them."""
-    from cryptography import x509
-    from cryptography.x509.oid import ExtendedKeyUsageOID
-
     purposes = {ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE}
     return not any(
         isinstance(one.value, x509.ExtendedKeyUsage) and purposes.isdisjoint(one.value)
@@ -115,8 +99,6 @@ def is_for_servers(certificate: "x509.Certificate") -> bool:
 def has_fitting_numbers(key: object) -> bool:
     """False for a private RSA key that is damaged. The check of the library also tests the
     primes, which stops all threads for half a second with 4096 bits."""
-    from cryptography.hazmat.primitives.asymmetric import rsa
-
     if not isinstance(key, rsa.RSAPrivateKey):
         return True
     own = key.private_numbers()

@@ -7,14 +7,20 @@ import os
 import stat
 from codecs import BOM_UTF8
 from pathlib import Path
-from typing import TYPE_CHECKING
+
+lazy from cryptography import x509
+lazy from cryptography.exceptions import InvalidSignature
+lazy from cryptography.hazmat.primitives.asymmetric import ec
+lazy from cryptography.hazmat.primitives.serialization import (
+    Encoding,
+    NoEncryption,
+    PrivateFormat,
+    load_pem_private_key,
+)
+lazy from cryptography.x509.oid import NameOID
 
 from orb.errors import InvalidInput
 from orb.file_owners import keep_owner, keep_readers
-
-if TYPE_CHECKING:
-    from cryptography import x509
-    from cryptography.hazmat.primitives.asymmetric import ec
 
 
 def read_pem(path: Path) -> bytes:
@@ -23,10 +29,8 @@ def read_pem(path: Path) -> bytes:
     return path.read_bytes().removeprefix(BOM_UTF8)
 
 
-def read_certificate(path: Path) -> "x509.Certificate":
+def read_certificate(path: Path) -> x509.Certificate:
     """Read a certificate file. Raises InvalidInput or OSError."""
-    from cryptography import x509
-
     try:
         return x509.load_pem_x509_certificate(path.read_bytes())
     except ValueError:
@@ -38,22 +42,16 @@ def read_certificate(path: Path) -> "x509.Certificate":
 
 def owner_of(path: Path) -> str:
     """The common name of a certificate, such as `server:s1`. Raises InvalidInput or OSError."""
-    from cryptography.x509.oid import NameOID
-
     names = read_certificate(path).subject.get_attributes_for_oid(NameOID.COMMON_NAME)
     return str(names[0].value) if names else ""
 
 
 def is_issued_to(certificate: bytes, owner: str, ca: bytes) -> bool:
     """Whether this CA has signed the certificate for an *owner* such as `node:n1`."""
-    from cryptography import x509
-    from cryptography.exceptions import InvalidSignature
-    from cryptography.x509.oid import NameOID
-
     try:
         read = x509.load_pem_x509_certificate(certificate)
         read.verify_directly_issued_by(x509.load_pem_x509_certificate(ca))
-    except (ValueError, TypeError, InvalidSignature):
+    except ValueError, TypeError, InvalidSignature:
         return False
     return [one.value for one in read.subject.get_attributes_for_oid(NameOID.COMMON_NAME)] == [
         owner
@@ -64,7 +62,7 @@ def is_in_own_folder(path: Path) -> bool:
     """Whether it is a certificate of a cluster where `orbctl init` has put it: `users/ann`."""
     try:
         kind, _, name = owner_of(path).partition(":") if path.is_file() else ("", "", "")
-    except (OSError, InvalidInput):
+    except OSError, InvalidInput:
         return False
     return path.parent.parts[-2:] == (f"{kind}s", name)
 
@@ -77,20 +75,15 @@ def is_of_init(folder: Path) -> bool:
 
 def is_signed_by(certificate: Path, ca: Path) -> bool:
     """Whether the CA has signed the certificate. Raises InvalidInput or OSError."""
-    from cryptography.exceptions import InvalidSignature
-
     try:
         read_certificate(certificate).verify_directly_issued_by(read_certificate(ca))
-    except (ValueError, TypeError, InvalidSignature):
+    except ValueError, TypeError, InvalidSignature:
         return False
     return True
 
 
-def read_ca_key(path: Path) -> "ec.EllipticCurvePrivateKey":
+def read_ca_key(path: Path) -> ec.EllipticCurvePrivateKey:
     """Read the CA's key file. Raises InvalidInput or OSError."""
-    from cryptography.hazmat.primitives.asymmetric import ec
-    from cryptography.hazmat.primitives.serialization import load_pem_private_key
-
     try:
         key = load_pem_private_key(path.read_bytes(), password=None)
     except TypeError:
@@ -104,21 +97,13 @@ def read_ca_key(path: Path) -> "ec.EllipticCurvePrivateKey":
     return key
 
 
-def certificate_pem(certificate: "x509.Certificate") -> bytes:
+def certificate_pem(certificate: x509.Certificate) -> bytes:
     """The certificate as PEM."""
-    from cryptography.hazmat.primitives.serialization import Encoding
-
     return certificate.public_bytes(Encoding.PEM)
 
 
-def key_pem(key: "ec.EllipticCurvePrivateKey") -> bytes:
+def key_pem(key: ec.EllipticCurvePrivateKey) -> bytes:
     """The private key as PEM, unencrypted."""
-    from cryptography.hazmat.primitives.serialization import (
-        Encoding,
-        NoEncryption,
-        PrivateFormat,
-    )
-
     return key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
 
 

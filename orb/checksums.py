@@ -60,7 +60,7 @@ class Checksums:
         """The checksums for the other side."""
         return _PACKED.pack(*(self.sums.get(group, 0) for group in range(GROUPS)))
 
-    def differing(self, packed: bytes, more: Iterable["Checksums"] = ()) -> list[int]:
+    def differing(self, packed: bytes, more: Iterable[Checksums] = ()) -> list[int]:
         """The groups in which the other side has other entries than this and *more* tables have
         together. Its checksums must be `usable`."""
         tables, rest = (self, *more), int.from_bytes(packed)

@@ -8,7 +8,7 @@ so that all of them are with a service that has one replica.
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import Final, TypeVar
+from typing import Final
 
 from orb.spec import ContainerSpec, Mount, ServiceSpec, TaskSpec
 from orb.volumes import is_in_folder
@@ -25,8 +25,6 @@ JOINING: Final = "joining"
 _Kind = tuple[str, ...] | str | None
 """What connects a group: shared data (SHARING), joined containers (JOINING), or any tie, without
 these services."""
-Named = TypeVar("Named", str, Numbered)
-"""A service, or a replica of one."""
 
 
 def service_in(mode: str) -> str:
@@ -176,7 +174,9 @@ class Ties:
             yield from table.get(service, ())
 
 
-def _closure(start: Named, near: Callable[[Named], Iterable[Named]]) -> tuple[Named, ...]:
+def _closure[Named: (str, Numbered)](
+    start: Named, near: Callable[[Named], Iterable[Named]]
+) -> tuple[Named, ...]:
     found: dict[Named, None] = {start: None}
     waiting = [start]
     while waiting:

@@ -3,7 +3,7 @@ secrets that they need."""
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from orb.colocation import joined_by
 from orb.contents import FileKind, Grant
@@ -13,9 +13,6 @@ from orb.spec import AppSpec, ContainerSpec, Mount, MountKind, ServiceSpec, Volu
 class _Named(Protocol):
     @property
     def name(self) -> str: ...
-
-
-_T = TypeVar("_T", bound=_Named)
 
 
 def with_services(now: AppSpec, then: AppSpec, names: Collection[str]) -> AppSpec:
@@ -102,12 +99,12 @@ def files_of(service: ServiceSpec) -> Collection[str]:
     return {*(grant.name for grant in service.task.container.files), *shown}
 
 
-def by_name(things: "Iterable[_T]") -> "dict[str, _T]":
+def by_name[T: _Named](things: Iterable[T]) -> dict[str, T]:
     """The items by name."""
     return {one.name: one for one in things}
 
 
-def missing(old: "Sequence[_T]", new: "Sequence[_T]") -> "list[_T]":
+def missing[T: _Named](old: Sequence[T], new: Sequence[T]) -> list[T]:
     """The old items whose names are missing in the new ones."""
     names = {one.name for one in new}
     return [one for one in old if one.name not in names]
@@ -140,16 +137,16 @@ def _on_networks_of(container: ContainerSpec, others: Iterable[ServiceSpec]) -> 
     return replace(container, networking=replace(container.networking, networks=networks))
 
 
-def _used(
-    now: "Sequence[_T]",
-    declared: "Sequence[_T]",
-    users: "Sequence[ServiceSpec] | None",
+def _used[T: _Named](
+    now: Sequence[T],
+    declared: Sequence[T],
+    users: Sequence[ServiceSpec] | None,
     named_by: Callable[[ServiceSpec], Collection[str]],
-) -> "list[_T]":
+) -> list[T]:
     """Parts of the app that *declared* lacks and one of *users* needs; None: any service."""
     needed = None if users is None else {name for user in users for name in named_by(user)}
     return [one for one in missing(now, declared) if needed is None or one.name in needed]
 
 
-def _sorted(things: "Iterable[Any]") -> tuple[Any, ...]:
+def _sorted(things: Iterable[Any]) -> tuple[Any, ...]:
     return tuple(sorted(things, key=lambda one: one.name))

@@ -5,9 +5,8 @@ Unlike a TaskGroup, it raises errors unwrapped.
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Iterable
-from typing import Any, TypeVar
+from typing import Any
 
-T = TypeVar("T")
 Work = Coroutine[object, object, object]
 
 
@@ -34,7 +33,7 @@ async def run_until_first_ends(*works: Work) -> None:
     _raise_first(doing)
 
 
-async def run_beside(work: Awaitable[T], side: Work) -> T:
+async def run_beside[T](work: Awaitable[T], side: Work) -> T:
     """The result of *work*. The *side* work runs meanwhile, and is cancelled then."""
     doing = [asyncio.ensure_future(side)]
     try:
@@ -72,7 +71,7 @@ async def run_until_received(
     _raise_first([doing, listening])
 
 
-async def run_to_its_end(
+async def run_to_its_end[T](
     work: Coroutine[object, object, T], on_cancel: Callable[[], None] = lambda: None
 ) -> T:
     """Run *work* to its end, even if the caller is cancelled meanwhile. Then *on_cancel* may tell
@@ -89,7 +88,7 @@ async def run_to_its_end(
     return doing.result()
 
 
-def one_at_a_time(
+def one_at_a_time[T](
     write: Callable[[T], Awaitable[object]],
 ) -> Callable[[T], Coroutine[object, object, None]]:
     """*write* for a stream that several coroutines write to. gRPC fails a write while another one
@@ -106,13 +105,13 @@ def one_at_a_time(
     return in_turn
 
 
-async def _cancel(works: Iterable["asyncio.Future[Any]"]) -> None:
+async def _cancel(works: Iterable[asyncio.Future[Any]]) -> None:
     for work in works:
         work.cancel()
     await asyncio.gather(*works, return_exceptions=True)
 
 
-def _raise_first(works: list["asyncio.Task[object]"]) -> None:
+def _raise_first(works: list[asyncio.Task[object]]) -> None:
     """Empties *works*. Otherwise the error would refer to its own task through its traceback, and
     all that its frames hold, such as a connection, would stay until the garbage is collected."""
     failed = [work for work in works if not work.cancelled() and work.exception() is not None][:1]

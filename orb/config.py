@@ -15,14 +15,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import MISSING, dataclass
 from enum import Enum
 from pathlib import Path
-from typing import Final, Generic, NoReturn, TypeVar, cast
+from typing import Final, NoReturn, cast
 
 from orb.config_kinds import Kind
 from orb.encodings import decoded
 from orb.errors import InvalidInput, NotFound, TooLarge
-
-T = TypeVar("T")
-C = TypeVar("C")
 
 FILE_BYTES_MAX: Final = 1024 * 1024
 """The largest configuration file; a larger one is refused."""
@@ -30,7 +27,7 @@ _CONFIG: Final = "config"
 
 
 @dataclass(frozen=True, slots=True)
-class Option(Generic[T]):
+class Option[T]:
     """One row of the table. *name* is spelled with hyphens."""
 
     name: str
@@ -62,7 +59,7 @@ class _Required(Enum):
     REQUIRED = 0
 
 
-def option(
+def option[T](
     kind: Kind[T],
     help: str,  # noqa: A002 - argparse's word
     default: T | _Required = _Required.REQUIRED,
@@ -85,7 +82,7 @@ def options_of(config: type[object]) -> dict[str, Option[object]]:
     return rows
 
 
-def load(
+def load[C](
     config: type[C],
     *,
     program: str,

@@ -5,13 +5,9 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from enum import Enum
 from pathlib import Path
-from typing import Final, Generic, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from orb.spec import NAME_LENGTH_MAX
-
-T = TypeVar("T")
-T_co = TypeVar("T_co", covariant=True)
-E = TypeVar("E", bound=Enum)
 
 COMMON_NAME_MAX: Final = 64
 """The most characters of a name in a certificate (RFC 5280), with `node:` before it."""
@@ -20,11 +16,11 @@ _LABEL: Final = re.compile(r"[a-z0-9]([-a-z0-9]*[a-z0-9])?")
 
 
 @dataclass(frozen=True, slots=True)
-class Kind(Generic[T_co]):
+class Kind[T]:
     """The type of an option. *parse* takes text or a TOML value and raises ValueError."""
 
     metavar: str
-    parse: Callable[[object], T_co]
+    parse: Callable[[object], T]
     repeatable: bool = False
     """The flag may be given several times; text is split at commas."""
     is_switch: bool = False
@@ -173,7 +169,7 @@ def integer(least: int, most: int) -> Kind[int]:
     return Kind("N", parse)
 
 
-def choice(kind: type[E]) -> Kind[E]:
+def choice[E: Enum](kind: type[E]) -> Kind[E]:
     """One of an enumeration's values, which are texts."""
     names = [str(item.value) for item in kind]
 
@@ -186,7 +182,7 @@ def choice(kind: type[E]) -> Kind[E]:
     return Kind("|".join(names), parse)
 
 
-def pairs_of(metavar: str, parse: Callable[[str, str], T]) -> Kind[Mapping[str, T]]:
+def pairs_of[T](metavar: str, parse: Callable[[str, str], T]) -> Kind[Mapping[str, T]]:
     """`key=value` pairs whose values are read by *parse(key, value)*."""
     return Kind(
         metavar,
@@ -195,7 +191,7 @@ def pairs_of(metavar: str, parse: Callable[[str, str], T]) -> Kind[Mapping[str, 
     )
 
 
-def words_of(metavar: str, parse: Callable[[str], T]) -> Kind[tuple[T, ...]]:
+def words_of[T](metavar: str, parse: Callable[[str], T]) -> Kind[tuple[T, ...]]:
     """A list of values, each parsed by *parse*."""
     return Kind(metavar, lambda value: tuple(map(parse, _words(value))), repeatable=True)
 

@@ -127,7 +127,7 @@ def _zone(name: str) -> dt.tzinfo:
         return dt.UTC
     try:
         return ZoneInfo(name)
-    except (ZoneInfoNotFoundError, ValueError, OSError, TypeError, RecursionError):
+    except ZoneInfoNotFoundError, ValueError, OSError, TypeError, RecursionError:
         raise InvalidInput(
             f"{name[:80]!r} is not a known time zone",
             remedy="write a name such as Europe/Oslo",

@@ -101,7 +101,7 @@ def reachable(path: Path) -> Path:
         path.stat()
     except PermissionError:
         raise
-    except (OSError, ValueError):
+    except OSError, ValueError:
         pass
     return path
 

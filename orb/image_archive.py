@@ -19,7 +19,7 @@ from typing import IO, Final, NamedTuple
 
 from orb.v1 import types_pb2 as pb
 
-Open = Callable[[], AsyncGenerator[bytes, None]]
+Open = Callable[[], AsyncGenerator[bytes]]
 """Starts reading an archive."""
 
 READ_BYTES: Final = 256 * 1024
@@ -72,7 +72,7 @@ def _left_out(file: IO[bytes], held: int) -> list[tarfile.TarInfo]:
             members = archive.getmembers()
             needless = _needless(archive, members, held)
             return [member for member in members if member.name in needless]
-    except (tarfile.TarError, KeyError, ValueError, TypeError):
+    except tarfile.TarError, KeyError, ValueError, TypeError:
         return []
 
 
@@ -117,7 +117,7 @@ def digests_in(file: IO[bytes]) -> frozenset[str]:
                     if text.lstrip()[:1] == b"{":
                         documents[f"sha256:{hashlib.sha256(text).hexdigest()}"] = text
         found = {digest for digest, text in documents.items() if "rootfs" in json.loads(text)}
-    except (tarfile.TarError, ValueError, RecursionError):
+    except tarfile.TarError, ValueError, RecursionError:
         return frozenset()
     size = -1
     while len(found) > size:
@@ -127,7 +127,7 @@ def digests_in(file: IO[bytes]) -> frozenset[str]:
     return frozenset(found)
 
 
-async def _read(file: IO[bytes], ranges: list[tuple[int, int]]) -> AsyncGenerator[bytes, None]:
+async def _read(file: IO[bytes], ranges: list[tuple[int, int]]) -> AsyncGenerator[bytes]:
     for start, end in ranges:
         at = start
         while at < end:
@@ -145,7 +145,7 @@ def _block(file: IO[bytes], at: int, size: int) -> bytes:
 
 async def parts_of(
     archive: Open, wish: pb.ImageWish, size_bytes: int, folder: Path | None = None
-) -> AsyncGenerator[pb.ImagePart, None]:
+) -> AsyncGenerator[pb.ImagePart]:
     """The header, the requested chunks, and the end marker. *size_bytes* is only for progress
     messages.
 
@@ -163,7 +163,7 @@ async def parts_of(
 
 async def _parts(
     archive: Open, wish: pb.ImageWish, size_bytes: int
-) -> AsyncGenerator[pb.ImagePart, None]:
+) -> AsyncGenerator[pb.ImagePart]:
     reading = archive()
     try:
         offset, rest = await _after(reading, wish)

@@ -177,7 +177,7 @@ def read_login(content: bytes) -> Login:
     try:
         said = json.loads(content)
         name, password = said["username"], said["password"]
-    except (ValueError, KeyError, TypeError, binascii.Error):
+    except ValueError, KeyError, TypeError, binascii.Error:
         raise wrong from None
     if not (isinstance(name, str) and isinstance(password, str) and name and password):
         raise wrong

@@ -41,8 +41,7 @@ TERMINAL: Final = frozenset({TaskState.STOPPED, TaskState.FAILED, TaskState.LOST
 
 RUN: Final = Desired.RUN
 RUNNING: Final = TaskState.RUNNING
-"""Constants for loops over all tasks: in Python 3.11 access through the enum takes ten times as
-long."""
+"""Constants for loops over all tasks: access through the enum takes longer."""
 
 
 class Actor(IntEnum):

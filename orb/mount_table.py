@@ -78,7 +78,7 @@ def _target_of(path: str) -> str:
     """Where a symbolic link leads; empty: the path is none."""
     try:
         return os.readlink(path)  # noqa: PTH115 - faster: only the text is needed
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ""
 
 

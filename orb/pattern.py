@@ -49,17 +49,17 @@ class _OneOf:
 
 @dataclass(frozen=True, slots=True)
 class _Sequence:
-    parts: tuple["_Node", ...]
+    parts: tuple[_Node, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class _Choice:
-    branches: tuple["_Node", ...]
+    branches: tuple[_Node, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class _Repeat:
-    what: "_Node"
+    what: _Node
     least: int
     most: int | None
     """None: no limit."""

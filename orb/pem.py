@@ -11,17 +11,27 @@ import ipaddress
 import json
 import re
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
+
+lazy from cryptography import x509
+lazy from cryptography.exceptions import UnsupportedAlgorithm
+lazy from cryptography.hazmat.primitives import hashes
+lazy from cryptography.hazmat.primitives.asymmetric import ec
+lazy from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
+lazy from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature
+lazy from cryptography.hazmat.primitives.serialization import (
+    Encoding,
+    NoEncryption,
+    PrivateFormat,
+    PublicFormat,
+    load_pem_private_key,
+)
+lazy from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from orb import certificate_fields as fields
 from orb.certificates import AUTHORITY_DAYS, DAY_MS, OWN_DAYS, Span
 from orb.errors import InvalidInput
 from orb.ids import Millis
-
-if TYPE_CHECKING:
-    from cryptography import x509
-    from cryptography.hazmat.primitives.asymmetric import ec
-    from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
 
 SLACK_MS: Final = Millis(600_000)
 """Certificates are valid from this long before their creation, because clocks of machines
@@ -115,12 +125,9 @@ def trust(pem: bytes) -> Trust:
 
 def is_elliptic(pem: bytes) -> bool:
     """Whether the first certificate of a chain has an ECDSA key."""
-    from cryptography.exceptions import UnsupportedAlgorithm
-    from cryptography.hazmat.primitives.asymmetric import ec
-
     try:
         return isinstance(_certificates(pem)[0].public_key(), ec.EllipticCurvePublicKey)
-    except (InvalidInput, ValueError, UnsupportedAlgorithm):
+    except InvalidInput, ValueError, UnsupportedAlgorithm:
         return False
 
 
@@ -133,24 +140,16 @@ def has_explicit_curve(pem: bytes) -> bool:
 
 def certificates_of(pem: bytes) -> bytes:
     """All certificates without the key, as PEM. Raises InvalidInput."""
-    from cryptography.hazmat.primitives.serialization import Encoding
-
     return b"".join(each.public_bytes(Encoding.PEM) for each in _certificates(pem))
 
 
 def new_key() -> bytes:
     """A new private key, as PEM."""
-    from cryptography.hazmat.primitives.asymmetric import ec
-
     return _key_pem(ec.generate_private_key(ec.SECP256R1()))
 
 
 def request_for(host: str, key: bytes) -> bytes:
     """A request (CSR, DER) to sign a certificate of the host with that key."""
-    from cryptography import x509
-    from cryptography.hazmat.primitives import hashes
-    from cryptography.hazmat.primitives.serialization import Encoding
-
     return (
         x509.CertificateSigningRequestBuilder()
         .subject_name(_name(host))
@@ -163,8 +162,6 @@ def request_for(host: str, key: bytes) -> bytes:
 def renewal_id(pem: bytes) -> str:
     """The ID for asking a directory when to renew a certificate (RFC 9773, 4.1); empty: the
     certificate does not identify the key of its issuer. Raises InvalidInput."""
-    from cryptography import x509
-
     first = _certificates(pem)[0]
     try:
         found = first.extensions.get_extension_for_class(x509.AuthorityKeyIdentifier)
@@ -180,10 +177,6 @@ def renewal_id(pem: bytes) -> str:
 def new_authority(now: Millis, renews: bytes = b"") -> tuple[bytes, Span]:
     """Create an authority: its certificate and key as PEM, and its validity from *now* on. If it
     *renews* one, key and start stay, so that machines that trust that one need no change."""
-    from cryptography import x509
-    from cryptography.hazmat.primitives import hashes
-    from cryptography.hazmat.primitives.asymmetric import ec
-
     key = _own_key(renews) if renews else ec.generate_private_key(ec.SECP256R1())
     since = read_certificate(renews).span.not_before if renews else now
     name = _name(AUTHORITY_NAME)
@@ -202,11 +195,6 @@ def issue(authority: bytes, host: str, now: Millis, since: int = 0) -> tuple[byt
     """Create a certificate of the host with a new key, signed by the authority, and its validity
     from *now* on, which ends no later than that of the authority. Clients also accept it *since*
     the start of the previous one, because *now* may be from a clock that is years ahead."""
-    from cryptography import x509
-    from cryptography.hazmat.primitives import hashes
-    from cryptography.hazmat.primitives.asymmetric import ec
-    from cryptography.x509.oid import ExtendedKeyUsageOID
-
     signer, signer_key = _certificates(authority)[0], _own_key(authority)
     key = ec.generate_private_key(ec.SECP256R1())
     span = _span(now, OWN_DAYS)
@@ -250,10 +238,6 @@ def thumbprint(key: bytes) -> str:
 
 def sign(key: bytes, data: bytes) -> bytes:
     """Sign *data* by ES256."""
-    from cryptography.hazmat.primitives import hashes
-    from cryptography.hazmat.primitives.asymmetric import ec
-    from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature
-
     r, s = decode_dss_signature(_own_key(key).sign(data, ec.ECDSA(hashes.SHA256())))
     return r.to_bytes(32, "big") + s.to_bytes(32, "big")
 
@@ -264,19 +248,14 @@ def base64url(data: bytes) -> str:
 
 
 # --- the library's objects ---------------------------------------------------------------------
-def _certificates(pem: bytes) -> "list[x509.Certificate]":
-    from cryptography import x509
-
+def _certificates(pem: bytes) -> list[x509.Certificate]:
     try:
         return x509.load_pem_x509_certificates(pem)
-    except (ValueError, x509.InvalidVersion):
+    except ValueError, x509.InvalidVersion:
         raise InvalidInput("it contains no valid certificate", remedy=REMEDY) from None
 
 
-def _key(pem: bytes) -> "PrivateKeyTypes":
-    from cryptography.exceptions import UnsupportedAlgorithm
-    from cryptography.hazmat.primitives.serialization import load_pem_private_key
-
+def _key(pem: bytes) -> PrivateKeyTypes:
     found = _KEY_BLOCK.search(pem)
     if found is None:
         raise InvalidInput("it contains no private key", remedy=REMEDY)
@@ -287,75 +266,62 @@ def _key(pem: bytes) -> "PrivateKeyTypes":
     except TypeError:
         why = "its private key is encrypted with a password"
         raise InvalidInput(why, remedy="Decrypt it: `openssl pkey -in key.pem`.") from None
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         raise InvalidInput("its private key is damaged", remedy=REMEDY) from None
 
 
-def _own_key(pem: bytes) -> "ec.EllipticCurvePrivateKey":
-    from cryptography.hazmat.primitives.asymmetric import ec
-
+def _own_key(pem: bytes) -> ec.EllipticCurvePrivateKey:
     key = _key(pem)
     if not isinstance(key, ec.EllipticCurvePrivateKey):
         raise InvalidInput("it is not a key that Orb created")
     return key
 
 
-def _public_in(certificate: "x509.Certificate") -> bytes:
-    from cryptography.exceptions import UnsupportedAlgorithm
-
+def _public_in(certificate: x509.Certificate) -> bytes:
     try:
         return _public(certificate.public_key())
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         why = "the public key of a certificate is damaged or of an unknown kind"
         raise InvalidInput(why, remedy=REMEDY) from None
 
 
 def _public(key: object) -> bytes:
-    from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
-
     return key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)  # type: ignore[attr-defined,no-any-return]  # each kind of public key has it
 
 
-def _chain(certificate: "x509.Certificate") -> Chain:
+def _chain(certificate: x509.Certificate) -> Chain:
     span = Span(
         not_before=_millis(certificate.not_valid_before_utc),
         not_after=_millis(certificate.not_valid_after_utc),
     )
     try:
         names, issuer = fields.host_names(certificate), certificate.issuer.rfc4514_string()
-    except (ValueError, TypeError):  # TypeError: a bit string in a name
+    except ValueError, TypeError:  # TypeError: a bit string in a name
         why = "the names or extensions of its certificate cannot be read; text must be in UTF-8"
         raise InvalidInput(why, remedy="Get a new certificate.") from None
     return Chain(span=span, names=names, issuer=issuer)
 
 
-def _alternative(host: str) -> "x509.SubjectAlternativeName":
-    from cryptography import x509
-
+def _alternative(host: str) -> x509.SubjectAlternativeName:
     try:
         return x509.SubjectAlternativeName([x509.IPAddress(ipaddress.ip_address(host))])
     except ValueError:
         return x509.SubjectAlternativeName([x509.DNSName(host)])
 
 
-def _name(common_name: str) -> "x509.Name":
-    from cryptography import x509
-    from cryptography.x509.oid import NameOID
-
+def _name(common_name: str) -> x509.Name:
     if len(common_name) > NAME_CHARACTERS_MAX:
         return x509.Name([])
     return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name)])
 
 
 def _builder(
-    subject: "x509.Name",
-    issuer: "x509.Name",
-    key: "ec.EllipticCurvePublicKey",
+    subject: x509.Name,
+    issuer: x509.Name,
+    key: ec.EllipticCurvePublicKey,
     span: Span,
     since: int,
-) -> "x509.CertificateBuilder":
-    from cryptography import x509
-
+) -> x509.CertificateBuilder:
     return (
         x509.CertificateBuilder()
         .subject_name(subject)
@@ -381,17 +347,9 @@ def _millis(at: dt.datetime) -> Millis:
     return Millis(int(at.timestamp()) * 1_000)
 
 
-def _pem(certificate: "x509.Certificate") -> bytes:
-    from cryptography.hazmat.primitives.serialization import Encoding
-
+def _pem(certificate: x509.Certificate) -> bytes:
     return certificate.public_bytes(Encoding.PEM)
 
 
-def _key_pem(key: "ec.EllipticCurvePrivateKey") -> bytes:
-    from cryptography.hazmat.primitives.serialization import (
-        Encoding,
-        NoEncryption,
-        PrivateFormat,
-    )
-
+def _key_pem(key: ec.EllipticCurvePrivateKey) -> bytes:
     return key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())

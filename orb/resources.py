@@ -17,14 +17,14 @@ class Resources:
     memory_bytes: int = 0
     devices: Mapping[str, int] = field(default_factory=dict)
 
-    def __add__(self, other: "Resources") -> "Resources":
+    def __add__(self, other: Resources) -> Resources:
         return _made(
             self.milli_cpus + other.milli_cpus,
             self.memory_bytes + other.memory_bytes,
             _sum(self.devices, other.devices, 1) if self.devices or other.devices else self.devices,
         )
 
-    def __sub__(self, other: "Resources") -> "Resources":
+    def __sub__(self, other: Resources) -> Resources:
         return _made(
             self.milli_cpus - other.milli_cpus,
             self.memory_bytes - other.memory_bytes,
@@ -33,7 +33,7 @@ class Resources:
             else self.devices,
         )
 
-    def at_most(self, other: "Resources") -> "Resources":
+    def at_most(self, other: Resources) -> Resources:
         """The smaller amount of each resource."""
         both = ((kind, min(n, other.devices.get(kind, 0))) for kind, n in self.devices.items())
         return _made(
@@ -42,11 +42,11 @@ class Resources:
             {kind: count for kind, count in both if count},
         )
 
-    def at_least(self, other: "Resources") -> "Resources":
+    def at_least(self, other: Resources) -> Resources:
         """The larger amount of each resource."""
         return self + other - self.at_most(other)
 
-    def fits(self, room: "Resources") -> bool:
+    def fits(self, room: Resources) -> bool:
         """Whether this amount fits into *room*."""
         return (
             self.milli_cpus <= room.milli_cpus
@@ -54,7 +54,7 @@ class Resources:
             and all(count <= room.devices.get(kind, 0) for kind, count in self.devices.items())
         )
 
-    def fits_beside(self, held: "Resources", whole: "Resources") -> bool:
+    def fits_beside(self, held: Resources, whole: Resources) -> bool:
         """Whether this amount fits into *whole* in addition to *held*."""
         if self.devices:
             return self.fits(whole - held)

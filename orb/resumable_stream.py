@@ -3,16 +3,14 @@ it and have the same time."""
 
 from collections import Counter
 from collections.abc import Hashable
-from typing import Final, Generic, TypeVar
-
-L = TypeVar("L", bound=Hashable)
+from typing import Final
 
 ORIGIN: Final = "origin"
 START: Final = "start"
 """The stream names of the lines that say where to resume; see `LogsRequest.with_positions`."""
 
 
-class ReceivedLines(Generic[L]):
+class ReceivedLines[L: Hashable]:
     """Remembers the last lines. After an interruption, the new stream starts at the time of the
     last line and repeats the lines of that time. If the clock was set back, it also repeats earlier
     lines with later times, which come before these."""

@@ -158,7 +158,7 @@ class Healthcheck:
         """Whether the command ends a process, as `curl -f localhost || kill 1` does."""
         return _KILLS.search(" ".join(self.test)) is not None
 
-    def timed(self, times: "Healthcheck | None") -> "Healthcheck":
+    def timed(self, times: Healthcheck | None) -> Healthcheck:
         """The check with those numbers of *times* that are not 0."""
         if times is None:
             return self
@@ -276,7 +276,7 @@ class TaskSpec:
         """The tracked volumes that exist on one node only, to which the replica returns."""
         return tuple(mount.source for mount in self.container.mounts if mount.is_local)
 
-    def runs_as(self, other: "TaskSpec") -> bool:
+    def runs_as(self, other: TaskSpec) -> bool:
         """Whether a task of *other* need not be replaced. The publishing of ports and the stop
         signal can change while a task runs, and either spec may have fewer details of mounts."""
         mine, its = self.container, other.container

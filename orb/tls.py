@@ -11,7 +11,13 @@ import ssl
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NamedTuple, cast
+from typing import Final, NamedTuple, cast
+
+lazy from cryptography import x509
+lazy from cryptography.hazmat.primitives import hashes
+lazy from cryptography.hazmat.primitives.asymmetric import ec
+lazy from cryptography.hazmat.primitives.serialization import Encoding
+lazy from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from orb.certificate_fields import creation_name, key_usage, named_creation
 from orb.certificate_files import (
@@ -25,10 +31,6 @@ from orb.config_kinds import COMMON_NAME_MAX
 from orb.errors import InvalidInput, NotFound
 from orb.file_permissions import how_to_read, keep_key_private, reachable
 from orb.ids import Millis
-
-if TYPE_CHECKING:
-    from cryptography import x509
-    from cryptography.hazmat.primitives.asymmetric import ec
 
 SERVER_DNS_NAME: Final = "server.orb"
 """In every server's certificate, so that clients can use any address of a server."""
@@ -94,7 +96,7 @@ class Credentials:
     key: Path
 
     @classmethod
-    def in_directory(cls, directory: Path) -> "Credentials":
+    def in_directory(cls, directory: Path) -> Credentials:
         """`ca.pem`, `cert.pem` and `key.pem` in *directory*."""
         return cls(directory / "ca.pem", directory / "cert.pem", directory / "key.pem")
 
@@ -106,7 +108,7 @@ class Credentials:
         for path in (self.ca, self.certificate, self.key):
             try:
                 path.open("rb").close()
-            except (FileNotFoundError, NotADirectoryError):
+            except FileNotFoundError, NotADirectoryError:
                 raise NotFound(
                     f"the certificate file {path} does not exist",
                     remedy=(
@@ -146,16 +148,12 @@ def validity(certificate: Path) -> tuple[dt.datetime, dt.datetime]:
 
 def end_of(pem: bytes) -> Millis:
     """The end of a certificate. Raises ValueError."""
-    from cryptography import x509
-
     end = x509.load_pem_x509_certificate(pem).not_valid_after_utc
     return Millis(round(end.timestamp() * 1000))
 
 
 def created_at(pem: bytes) -> Millis:
     """When a certificate of the cluster was created, in whole seconds. Raises ValueError."""
-    from cryptography import x509
-
     read = x509.load_pem_x509_certificate(pem)
     after_slack = round(read.not_valid_before_utc.timestamp() + CLOCK_SLACK_MINUTES * 60)
     return Millis((named_creation(read) or after_slack) * 1000)
@@ -175,8 +173,6 @@ def end_of_peer(connection: ssl.SSLObject) -> Millis | None:
 
 def addresses_of(certificate: Path, identity: Identity) -> list[str]:
     """The addresses in a certificate, without the names that all have. Raises InvalidInput."""
-    from cryptography import x509
-
     read = read_certificate(certificate)
     names = read.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     usual = {name.value for name in _names(identity, ()) if isinstance(name, x509.DNSName)}
@@ -187,16 +183,13 @@ def addresses_of(certificate: Path, identity: Identity) -> list[str]:
 class Authority:
     """The cluster's CA: signs certificates for servers, nodes and users."""
 
-    def __init__(self, certificate: "x509.Certificate", key: "ec.EllipticCurvePrivateKey") -> None:
+    def __init__(self, certificate: x509.Certificate, key: ec.EllipticCurvePrivateKey) -> None:
         self._certificate = certificate
         self._key = key
 
     @classmethod
-    def create(cls, cluster: str, days: int = CA_DAYS) -> "Authority":
+    def create(cls, cluster: str, days: int = CA_DAYS) -> Authority:
         """A new CA with a key of its own, valid for *days*."""
-        from cryptography.hazmat.primitives import hashes
-        from cryptography.hazmat.primitives.asymmetric import ec
-
         key = ec.generate_private_key(ec.SECP256R1())
         unsigned = _ca_builder(_name(f"{_CA_PREFIX}{cluster}"), key.public_key(), days)
         return cls(unsigned.sign(key, hashes.SHA256()), key)
@@ -216,13 +209,9 @@ class Authority:
     def _days_left(self) -> float:
         return (self._certificate.not_valid_after_utc - _now()) / dt.timedelta(days=1)
 
-    def renewed(self) -> "Authority":
+    def renewed(self) -> Authority:
         """The same CA with a new certificate. Name, key and mark stay, so machines with the old and
         the new certificate trust each other until the old one expires."""
-        from cryptography import x509
-        from cryptography.hazmat.primitives import hashes
-        from cryptography.hazmat.primitives.serialization import Encoding
-
         mark = _mark(self._certificate.public_bytes(Encoding.DER))
         names = x509.SubjectAlternativeName([x509.DNSName(f"mark-{mark}.ca.orb")])
         since = self._certificate.not_valid_before_utc
@@ -231,7 +220,7 @@ class Authority:
         return Authority(certificate, self._key)
 
     @classmethod
-    def load(cls, directory: Path) -> "Authority":
+    def load(cls, directory: Path) -> Authority:
         """The CA kept in *directory*. Raises NotFound, or InvalidInput for damaged files."""
         certificate, key = directory / "ca.pem", directory / "ca-key.pem"
         if not reachable(certificate).is_file() or not reachable(key).is_file():
@@ -259,11 +248,6 @@ class Authority:
         self, identity: Identity, directory: Path, addresses: Sequence[str] = ()
     ) -> Credentials:
         """Make a key and certificate for *identity* in *directory*, valid for *addresses* too."""
-        from cryptography import x509
-        from cryptography.hazmat.primitives import hashes
-        from cryptography.hazmat.primitives.asymmetric import ec
-        from cryptography.x509.oid import ExtendedKeyUsageOID
-
         key = ec.generate_private_key(ec.SECP256R1())
         usages = [ExtendedKeyUsageOID.CLIENT_AUTH]
         if identity.kind == "server":
@@ -335,17 +319,12 @@ def check_length(common_name: str) -> None:
         )
 
 
-def _name(common_name: str) -> "x509.Name":
-    from cryptography import x509
-    from cryptography.x509.oid import NameOID
-
+def _name(common_name: str) -> x509.Name:
     check_length(common_name)
     return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name)])
 
 
-def _names(identity: Identity, addresses: Sequence[str]) -> "list[x509.GeneralName]":
-    from cryptography import x509
-
+def _names(identity: Identity, addresses: Sequence[str]) -> list[x509.GeneralName]:
     dns = [f"{identity.name}.{identity.kind}.orb"]
     if identity.kind == "server":
         dns += [SERVER_DNS_NAME, "localhost"]
@@ -363,14 +342,12 @@ def _now() -> dt.datetime:
 
 
 def _builder(
-    subject: "x509.Name",
-    issuer: "x509.Name",
-    key: "ec.EllipticCurvePublicKey",
+    subject: x509.Name,
+    issuer: x509.Name,
+    key: ec.EllipticCurvePublicKey,
     days: float,
     since: dt.datetime | None = None,
-) -> "x509.CertificateBuilder":
-    from cryptography import x509
-
+) -> x509.CertificateBuilder:
     now = _now()
     start = now - dt.timedelta(minutes=CLOCK_SLACK_MINUTES)
     return (
@@ -385,10 +362,8 @@ def _builder(
 
 
 def _ca_builder(
-    name: "x509.Name", key: "ec.EllipticCurvePublicKey", days: int, since: dt.datetime | None = None
-) -> "x509.CertificateBuilder":
-    from cryptography import x509
-
+    name: x509.Name, key: ec.EllipticCurvePublicKey, days: int, since: dt.datetime | None = None
+) -> x509.CertificateBuilder:
     return (
         _builder(name, name, key, days, since)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)

@@ -121,7 +121,7 @@ def _mark(credentials: Credentials) -> str:
     """The mark of the CA, which stays when that is renewed; empty if it cannot be read."""
     try:
         return cluster_mark(credentials.ca)
-    except (OrbError, OSError):
+    except OrbError, OSError:
         return ""
 
 
@@ -129,7 +129,7 @@ def period_of(credentials: Credentials) -> Period:
     """When the certificate and its CA are both valid; never, if they cannot be read."""
     try:
         found = [validity(path) for path in (credentials.certificate, credentials.ca)]
-    except (OrbError, OSError):
+    except OrbError, OSError:
         return Millis(0), Millis(0)
     start, end = max(start for start, _ in found), min(end for _, end in found)
     return Millis(round(start.timestamp() * 1000)), Millis(round(end.timestamp() * 1000))

@@ -14,7 +14,6 @@ from typing import (
     TYPE_CHECKING,
     Final,
     NamedTuple,
-    TypeVar,
     Union,
     cast,
     get_args,
@@ -29,8 +28,6 @@ from orb.errors import InvalidInput
 if TYPE_CHECKING:
     from orb.v1 import types_pb2
 
-M = TypeVar("M", bound=Message)
-R = TypeVar("R")
 
 _Write = Callable[[object], object]
 _Read = Callable[[object], object]
@@ -38,7 +35,7 @@ _Read = Callable[[object], object]
 _SCALARS: Final = (str, int, bool, float, bytes)
 
 
-def to_message(record: object, message_class: type[M]) -> M:
+def to_message[M: Message](record: object, message_class: type[M]) -> M:
     """Convert a record into a message. Raises InvalidInput for a value out of range."""
     try:
         return message_class(**_plan(type(record)).write(record))
@@ -46,7 +43,7 @@ def to_message(record: object, message_class: type[M]) -> M:
         raise InvalidInput(f"{type(record).__name__} cannot be sent: {error}") from error
 
 
-def to_record(message: Message, record_class: type[R], path: str = "") -> R:
+def to_record[R](message: Message, record_class: type[R], path: str = "") -> R:
     """Convert a message into a record. Raises InvalidInput with the field's path below *path*."""
     try:
         return cast("R", _plan(record_class).read(message))
@@ -55,7 +52,7 @@ def to_record(message: Message, record_class: type[R], path: str = "") -> R:
         raise InvalidInput(f"{'.'.join(places).replace('.[', '[')} {error.why}") from None
 
 
-def parse(data: bytes, message_class: type[M]) -> M:
+def parse[M: Message](data: bytes, message_class: type[M]) -> M:
     """Decode a message. Raises InvalidInput."""
     try:
         return message_class.FromString(data)

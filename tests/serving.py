@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import grpc
 
@@ -24,7 +24,6 @@ from orb.work import Report
 from tests.factories import some_facts
 from tests.sharing import free_ports
 
-T = TypeVar("T")
 PATIENCE_S = 60.0
 """Only what hangs takes so long, also on a busy machine."""
 
@@ -109,7 +108,7 @@ async def serving(folder: Path, data: Path | None = None, *options: str) -> Asyn
         await served.running
 
 
-def serve(
+def serve[T](
     folder: Path, story: Callable[[Serving], Coroutine[Any, Any, T]], data: Path | None = None
 ) -> T:
     """Run *story* against a server, and end it."""

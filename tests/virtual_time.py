@@ -3,12 +3,11 @@
 import asyncio
 import selectors
 from collections.abc import Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from orb.ids import Millis
 
 EPOCH_MS = 1_700_000_000_000
-T = TypeVar("T")
 
 
 class _Jump(selectors.SelectSelector):
@@ -53,7 +52,7 @@ class LoopClock:
         await asyncio.sleep(seconds)
 
 
-def run(main: Coroutine[Any, Any, T]) -> T:
+def run[T](main: Coroutine[Any, Any, T]) -> T:
     """Run *main* in virtual time."""
     with asyncio.Runner(loop_factory=VirtualLoop) as runner:
         return runner.run(main)

@@ -174,7 +174,7 @@ class Plan:
         here = (each for each in self.joined if any(each[0] in block for block in self.blocks))
         return {at: each for each in here for at in each}
 
-    def differs_only_in_rules(self, other: "Plan | None") -> bool:
+    def differs_only_in_rules(self, other: Plan | None) -> bool:
         """Whether everything to set up besides the firewall table is the same in both plans."""
         return other is not None and _without_rules(self) == _without_rules(other)
 
@@ -193,7 +193,7 @@ def _without_rules(plan: Plan) -> list[object]:
 def _is_key(text: str) -> bool:
     try:
         return len(base64.b64decode(text, validate=True)) == KEY_BYTES and text.isascii()
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         return False
 
 

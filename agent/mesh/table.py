@@ -124,7 +124,7 @@ def table_of(plan: Plan, before: Mapping[IPv4Address, int] | None = None) -> Tab
     return Table(table_name(plan.cluster), holders, chains, filled)
 
 
-def _fixed_sets(plan: Plan, zones: "_Zones") -> dict[str, Holder]:
+def _fixed_sets(plan: Plan, zones: _Zones) -> dict[str, Holder]:
     addresses = (plan.address, *(peer.address for peer in plan.peers))
     # A node that has lost its first block may have a subnet there. `nft` refuses what overlaps.
     machines = [address for address in addresses if zones.at(address) is None]
@@ -251,7 +251,7 @@ def _outer(resolver: IPv4Address) -> tuple[str, ...]:
     )
 
 
-def _near(plan: Plan, tasks: Slots, zones: "_Zones") -> dict[IPv4Network, Slots]:
+def _near(plan: Plan, tasks: Slots, zones: _Zones) -> dict[IPv4Network, Slots]:
     """The slots for UDP callers in each subnet of this machine, of the services where they differ.
 
     A UDP server answers from its address in the caller's subnet, if it has one. The kernel restores
@@ -330,7 +330,7 @@ def _to_itself(plan: Plan, tasks: Iterable[IPv4Address]) -> Iterator[str]:
     return (f"{source} . {task}" for task in tasks for source in joined.get(task, (task,)))
 
 
-def _reached(plan: Plan, zones: "_Zones") -> dict[str, list[object]]:
+def _reached(plan: Plan, zones: _Zones) -> dict[str, list[object]]:
     """What containers of each network reach: its subnets, the other addresses of its containers,
     and its services."""
     found: dict[str, list[object]] = {zone.name: list(zone.subnets) for zone in plan.zones}

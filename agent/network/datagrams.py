@@ -139,7 +139,7 @@ class Datagrams:
             self.put({})
             self._sweep(self._clock.monotonic())
 
-    def begun(self, conversation: "_Conversation") -> None:
+    def begun(self, conversation: _Conversation) -> None:
         """Count a new conversation."""
         own = self._by_service.get(conversation.service, {})
         if len(own) >= self._clients_max:
@@ -148,14 +148,14 @@ class Datagrams:
             self.ended(next(iter(self._conversations)))
         self.spoke(conversation)
 
-    def spoke(self, conversation: "_Conversation") -> None:
+    def spoke(self, conversation: _Conversation) -> None:
         """Note activity in a conversation."""
         conversation.last = self._clock.monotonic()
         for order in (self._conversations, self._by_service.setdefault(conversation.service, {})):
             order.pop(conversation, None)
             order[conversation] = None
 
-    def ended(self, conversation: "_Conversation") -> None:
+    def ended(self, conversation: _Conversation) -> None:
         """Remove a conversation that has ended."""
         self._conversations.pop(conversation, None)
         own = self._by_service[conversation.service]
@@ -208,7 +208,7 @@ class _Listener:
         with contextlib.suppress(OSError):  # a datagram may be lost
             self._socket.sendto(data, client)
 
-    def forget(self, client: tuple[str, int], conversation: "_Conversation") -> None:
+    def forget(self, client: tuple[str, int], conversation: _Conversation) -> None:
         """Drop a client: its next datagram begins a new conversation."""
         if self._of.get(client) is conversation:
             del self._of[client]
@@ -223,7 +223,7 @@ class _Listener:
             if not is_told and (conversation := self._begin(client)) is not None:
                 conversation.ask(data)
 
-    def _begin(self, client: tuple[str, int]) -> "_Conversation | None":
+    def _begin(self, client: tuple[str, int]) -> _Conversation | None:
         """Start a conversation with the target that got the fewest clients for its weight."""
         if not self._targets:
             return None

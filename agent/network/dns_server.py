@@ -158,7 +158,7 @@ class Dns:
         data: bytes,
         sender: str,
         bytes_max: int,
-        ask: "Callable[[str, bytes], Awaitable[bytes | None]]",
+        ask: Callable[[str, bytes], Awaitable[bytes | None]],
     ) -> bytes:
         question = read_question(data)
         known = self.callers.known
@@ -178,7 +178,7 @@ class Dns:
         self,
         data: bytes,
         resolvers: Sequence[str],
-        ask: "Callable[[str, bytes], Awaitable[bytes | None]]",
+        ask: Callable[[str, bytes], Awaitable[bytes | None]],
     ) -> bytes:
         """The answer of the first resolver that knows the name. A resolver that fails or refuses
         may serve other names only: then the next one is asked, as the C library does."""
@@ -300,7 +300,7 @@ class _Datagrams(asyncio.DatagramProtocol):
 class _Reply(asyncio.DatagramProtocol):
     """Waits for one response."""
 
-    def __init__(self, answer: "asyncio.Future[bytes]", number: bytes) -> None:
+    def __init__(self, answer: asyncio.Future[bytes], number: bytes) -> None:
         self._answer = answer
         self._number = number
 

@@ -158,7 +158,7 @@ class Layout:
     pool: str = ""
     """The keyword with which a server separates idle connections; empty: not supported."""
 
-    def within(self, backends: frozenset[str]) -> "Layout":
+    def within(self, backends: frozenset[str]) -> Layout:
         """Keep only the targets that belong to *backends*."""
         here = {name: one for name, one in self.backends.items() if name in backends}
         return replace(self, frontends=(), entrances=(), backends=here)

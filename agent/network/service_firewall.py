@@ -119,7 +119,7 @@ def _led(network: str) -> Iterator[Rule]:
             yield "nat", chain, (*low, *to)
 
 
-def _drop(rules: "tuple[Rule, ...] | Iterator[Rule]") -> None:
+def _drop(rules: tuple[Rule, ...] | Iterator[Rule]) -> None:
     for table, chain, rule in rules:
         _iptables(table, "-D", chain, *rule)
 

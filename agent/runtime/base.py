@@ -211,7 +211,7 @@ class ImageStore(Protocol):
         """How many of the lowest of these layers exist here, so that an archive can omit them."""
         ...
 
-    def save(self, identity: str) -> AsyncGenerator[bytes, None]:
+    def save(self, identity: str) -> AsyncGenerator[bytes]:
         """The archive of the image: the same bytes each time."""
         ...
 

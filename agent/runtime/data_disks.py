@@ -138,7 +138,7 @@ class DataDisks:
     ) -> str:
         try:
             real = Path(os.path.realpath(path))
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return ""
         changed_s = _changed_at(real)  # first: a look mounts what is mounted on demand
         entries = mount_entries(self._table())

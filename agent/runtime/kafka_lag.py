@@ -28,9 +28,7 @@ from typing import TYPE_CHECKING, Final, TypedDict
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
-    from typing import TypeVar
 
-    Item = TypeVar("Item")
 
 CONNECT_S: Final = 2.0
 """The time limit for a connection to one broker."""
@@ -98,7 +96,7 @@ class Answer:
         """A string; empty if it is null."""
         return self._take(max(0, self.number(2))).decode(errors="replace")
 
-    def items(self, read: Callable[[], Item]) -> list[Item]:
+    def items[Item](self, read: Callable[[], Item]) -> list[Item]:
         """An array, each item parsed by *read*."""
         return [read() for _ in range(self.number(4))]
 

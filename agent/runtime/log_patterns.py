@@ -116,7 +116,7 @@ def stored(pattern: re.Pattern[str]) -> re.Pattern[bytes] | None:
     source = "".join(each if isinstance(each, str) else _written(each) for each in _joined(parts))
     try:
         return re.compile(source.encode("latin-1"), pattern.flags & re.IGNORECASE)
-    except (re.error, OverflowError):
+    except re.error, OverflowError:
         return None
 
 
@@ -197,7 +197,7 @@ def by_library(pattern: re.Pattern[bytes], library: str = LIBRARY) -> Find | Non
     which mean the same in both libraries. None: the library is missing or does not support this."""
     try:
         return _compiled(ctypes.CDLL(library), pattern)
-    except (OSError, AttributeError, ValueError):
+    except OSError, AttributeError, ValueError:
         return None
 
 

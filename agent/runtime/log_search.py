@@ -369,7 +369,7 @@ def parsed(raw: bytes, file: File, order: int) -> Line | None:
             stamp, letter, text = raw.decode(errors="replace").split(" ", 2)
             at, stream = int(stamp), _STREAMS[letter]
         return Line(at, order, file["task"], stream, cut(text.rstrip("\r\n")))
-    except (ValueError, KeyError, TypeError, AttributeError):
+    except ValueError, KeyError, TypeError, AttributeError:
         return None
 
 

@@ -5,34 +5,32 @@ import contextlib
 from collections.abc import Callable, Hashable
 from functools import partial
 from threading import Thread
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 SECONDS_MAX: Final = 10.0
 """A path that takes longer is on a file system that does not respond."""
 
-_T = TypeVar("_T")
 
-
-class Lookups(Generic[_T]):
+class Lookups[T]:
     """Runs lookups in daemon threads, so that the agent can end meanwhile. One that hangs blocks
     only one thread, however often it is repeated."""
 
     def __init__(self) -> None:
-        self._looking: dict[Hashable, asyncio.Future[_T]] = {}
+        self._looking: dict[Hashable, asyncio.Future[T]] = {}
         self._deadlines: dict[Hashable, float] = {}
 
     def is_overdue(self, key: Hashable) -> bool:
         """Whether a lookup with this *key* still runs after its time limit."""
         return key in self._deadlines and asyncio.get_running_loop().time() >= self._deadlines[key]
 
-    def begin(self, key: Hashable, work: Callable[[], _T]) -> None:
+    def begin(self, key: Hashable, work: Callable[[], T]) -> None:
         """Start *work*, unless a lookup with the same *key* runs."""
         if key not in self._looking:
             self._looking[key] = _in_thread(work)
             self._deadlines[key] = asyncio.get_running_loop().time() + SECONDS_MAX
             self._looking[key].add_done_callback(lambda _: self._forget(key))
 
-    async def result(self, key: Hashable, work: Callable[[], _T]) -> _T:
+    async def result(self, key: Hashable, work: Callable[[], T]) -> T:
         """The result of *work*, or of a running lookup with the same *key*. Raises TimeoutError."""
         self.begin(key, work)
         async with asyncio.timeout(SECONDS_MAX):
@@ -42,9 +40,9 @@ class Lookups(Generic[_T]):
         del self._looking[key], self._deadlines[key]
 
 
-def _in_thread(work: Callable[[], _T]) -> asyncio.Future[_T]:
+def _in_thread[T](work: Callable[[], T]) -> asyncio.Future[T]:
     loop = asyncio.get_running_loop()
-    result: asyncio.Future[_T] = loop.create_future()
+    result: asyncio.Future[T] = loop.create_future()
 
     def run() -> None:
         try:

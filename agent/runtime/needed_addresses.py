@@ -124,7 +124,7 @@ class NeededAddresses:
     async def _looked_up(self, host: str) -> Sequence[_Address]:
         try:
             return await self._lookups.result(host, partial(_addresses_of, host))
-        except (OSError, UnicodeError):  # also TimeoutError
+        except OSError, UnicodeError:  # also TimeoutError
             return ()
 
 

@@ -9,7 +9,7 @@
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 from dataclasses import replace
-from typing import Final, TypeVar, cast
+from typing import Final, cast
 
 from controlplane.api.environments import check_trust
 from controlplane.api.fixed_homes import check_fixed_homes
@@ -46,8 +46,6 @@ from orb.trust import needs
 from orb.v1 import control_pb2 as pb
 from orb.validate.app import conflicts
 from orb.volumes import binds_data
-
-C = TypeVar("C", bound=Command)
 
 ORIGIN_CHARACTERS_MAX: Final = 1_000
 """The longest origin; a longer one is refused."""
@@ -164,7 +162,7 @@ def check_scale(state: State, command: ScaleService) -> None:
         check_overlaps(state, command.service.owner, spec, only_volumes=True)
 
 
-def as_understood(look: Look, command: C) -> C:
+def as_understood[C: Command](look: Look, command: C) -> C:
     """The command as the proposer would write it, without the hints that some server cannot read.
     Raises Unavailable if that server lacks more than hints."""
     words = agreed(look.state)

@@ -165,7 +165,7 @@ class _Fetch(ABC):
                 groups.setdefault((need.pin, need.platform), []).append(need)
         return list(groups.values())
 
-    async def _look(self, need: _Need, within_s: float = HERE_WITHIN_S) -> "agent_pb2.Lack":
+    async def _look(self, need: _Need, within_s: float = HERE_WITHIN_S) -> agent_pb2.Lack:
         """Why the node lacks the image; nothing if it has it, or cannot tell. Older agents are left
         alone."""
         question = agent_pb2.AskImage(pin=need.pin, fetch=agent_pb2.FetchImage())

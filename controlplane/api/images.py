@@ -281,7 +281,7 @@ class _Push:
         )
         try:
             await run_until_first_ends(work, tell())
-        except (SourceFailed, Unavailable):
+        except SourceFailed, Unavailable:
             return False
         return True
 

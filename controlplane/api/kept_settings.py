@@ -44,7 +44,7 @@ def _with_named_policy(new: ServiceSpec, old: ServiceSpec | None) -> ServiceSpec
 def _with_newer(new: Any, old: Any) -> Any:
     """*new* with the fields of *old* that the first release did not know."""
     if isinstance(new, tuple) and isinstance(old, tuple):
-        return tuple(map(_with_newer, new, _former(new, old)))
+        return tuple(map(_with_newer, new, _former(new, old), strict=False))
     if not is_dataclass(new) or new.__class__ is not old.__class__:
         return new
     changed: dict[str, Any] = {}

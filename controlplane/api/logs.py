@@ -118,9 +118,7 @@ class LogReader:
                     lines = self._merge.batch(line) if self._request.with_batches else [line]
                     self._said += sum(one.stream != START for one in lines)
                     await write(packed(lines))
-        except (
-            BaseExceptionGroup
-        ) as errors:  # Python 3.11.2 puts what `except*` raises into a group
+        except BaseExceptionGroup as errors:
             raise first_error(errors.subgroup(OrbError) or errors) from None
         if self._left_out:
             await write(self._word(self._left_out[0], _LEFT_OUT.format(len(self._left_out))))
@@ -271,7 +269,7 @@ class LogReader:
         node = state.nodes.get(task.node) if task.node and task.id in state.tasks else None
         return node is not None and node.status is not NodeStatus.DOWN
 
-    async def _lines_of(self, reader: _Reader) -> AsyncGenerator[LogLine, None]:
+    async def _lines_of(self, reader: _Reader) -> AsyncGenerator[LogLine]:
         task = reader.task
         assert task.node is not None, "only tasks with a node are read"  # noqa: S101 - `with_output` chose them
         if task.node not in (await self._reading.look(stale=True)).state.nodes:

@@ -24,7 +24,7 @@ LATENESS_S: Final = 0.3
 class Source:
     """The lines of one task, oldest first."""
 
-    def __init__(self, merge: "Merge", number: int) -> None:
+    def __init__(self, merge: Merge, number: int) -> None:
         self._merge = merge
         self.number = number
         self.lines: deque[tuple[LogLine, float, Millis]] = deque()

@@ -93,7 +93,7 @@ class Reading:
             await self._parts.agreement.barrier()
         return self._look(None)
 
-    async def looks(self, *, stale: bool) -> AsyncGenerator[Look, None]:
+    async def looks(self, *, stale: bool) -> AsyncGenerator[Look]:
         """A look now, and another one after each possible change, with pauses."""
         if len(self._watching) >= WATCHERS_MAX:
             raise Unavailable(

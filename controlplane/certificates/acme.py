@@ -330,7 +330,7 @@ class Acme:
     def _read(self, answer: WebAnswer) -> Json:
         try:
             found = json.loads(answer.body)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             found = None
         if not isinstance(found, dict):
             raise AcmeTrouble(f"{self._host} answers, but is not an ACME directory")
@@ -373,7 +373,7 @@ def _encoded(content: Json) -> str:
 def _moment(found: Json, name: str) -> Millis:
     try:
         return Millis(int(dt.datetime.fromisoformat(_text(found, name)).timestamp() * 1000))
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise AcmeTrouble(f"the directory says no time in `{name}`") from None
 
 

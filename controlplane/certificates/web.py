@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 from orb.clock import Clock
 
@@ -18,8 +18,6 @@ ASK_SECONDS: Final = 15.0
 """The timeout for the connection, and for each part of the answer."""
 ANSWER_BYTES_MAX: Final = 1024 * 1024
 """A longer answer is an error."""
-
-T = TypeVar("T")
 
 
 class Unreachable(Exception):
@@ -49,7 +47,7 @@ class Web(Protocol):
 class Aside(Protocol):
     """Runs blocking work outside of the event loop."""
 
-    def __call__(self, work: Callable[[], T]) -> Awaitable[T]:
+    def __call__[T](self, work: Callable[[], T]) -> Awaitable[T]:
         """Returns or raises what *work* does."""
         ...
 
@@ -96,7 +94,7 @@ class SystemWeb:
         return answer
 
 
-async def off_the_loop(work: Callable[[], T]) -> T:
+async def off_the_loop[T](work: Callable[[], T]) -> T:
     """Run blocking work in a thread of its own. Unlike the threads of the loop's pool, it never
     delays the end of the process."""
     loop = asyncio.get_running_loop()

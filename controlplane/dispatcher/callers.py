@@ -17,16 +17,16 @@ class Claim:
     def __str__(self) -> str:
         return f"{self.address} (machine {self.machine or 'unknown'})"
 
-    def differs(self, other: "Claim") -> bool:
+    def differs(self, other: Claim) -> bool:
         """Whether the other agent is certainly a different one."""
         return bool(self.machine and other.machine) and self.machine != other.machine
 
-    def has_other_folder(self, other: "Claim") -> bool:
+    def has_other_folder(self, other: Claim) -> bool:
         """Whether its agent certainly has another data folder than the *other*."""
         folders = (each.machine.partition("-")[2] for each in (self, other))
         return self.differs(other) and next(folders) != next(folders)
 
-    def has_booted_with(self, other: "Claim") -> bool:
+    def has_booted_with(self, other: Claim) -> bool:
         """Whether both run on one machine, whose agent has a new data folder."""
         return self.machine.partition("-")[0] == other.machine.partition("-")[0]
 

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from functools import lru_cache
 from operator import le
-from typing import Final, TypeVar
+from typing import Final
 
 from orb.address_blocks import OFF, ROUTED_MAX, container_network, is_ip, span_of
 from orb.errors import InvalidInput
@@ -21,8 +21,6 @@ from orb.work import (
     NodeFacts,
     Report,
 )
-
-Row = TypeVar("Row")
 
 FACTS_BYTES_MAX: Final = 64 * 1024
 """The size of the facts about a machine; larger ones are refused."""
@@ -156,7 +154,7 @@ def checked_seen(seen: Seen, newest: int) -> Seen:
     )
 
 
-def checked_size(rows: Sequence[Row]) -> Sequence[Row]:
+def checked_size[Row](rows: Sequence[Row]) -> Sequence[Row]:
     """The rows of a traffic report, unless there are too many. Raises InvalidInput."""
     if len(rows) > COUNTS_PER_MESSAGE_MAX:
         raise InvalidInput(f"more than {COUNTS_PER_MESSAGE_MAX} services in one report of traffic")
@@ -172,7 +170,7 @@ def checked_counts(counts: Traffic) -> Traffic:
     is_one = is_one and counts.dropped <= counts.attempts
     if expired := counts.expired_ms:
         is_one = is_one and len(expired) == buckets and sum(expired) <= counts.errors
-        is_one = is_one and all(map(le, expired, counts.latency_ms))
+        is_one = is_one and all(map(le, expired, counts.latency_ms, strict=False))
     if not is_one or buckets not in {0, len(LATENCY_BOUNDS_MS) + 1}:
         raise InvalidInput(f"the request counts of {counts.service.service} are out of range")
     return counts

@@ -182,7 +182,7 @@ class Handover:
                 free.append(task)
         return free
 
-    def _limit(self, task: Task, held: TaskId, settled: "_Settled", now: Millis) -> Millis:
+    def _limit(self, task: Task, held: TaskId, settled: _Settled, now: Millis) -> Millis:
         """How long requests of the task may delay the stop of *held*: itself, or its sidecar."""
         leaving = self.leaving[held]
         if task.id not in settled.requests and not self._is_served(task.replica.owner):

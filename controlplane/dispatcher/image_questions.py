@@ -99,7 +99,7 @@ class Questions:
     @contextmanager
     def _asked(
         self, node: NodeName, question: pb.AskImage
-    ) -> Iterator["asyncio.Future[pb.ImageFound]"]:
+    ) -> Iterator[asyncio.Future[pb.ImageFound]]:
         self._last += 1
         number = question.question = self._last
         answer: asyncio.Future[pb.ImageFound] = asyncio.get_running_loop().create_future()

@@ -236,7 +236,7 @@ def read(output: bytes) -> tuple[float, int | None]:
     try:
         amount = float(words[0])
         most = int(words[1]) if len(words) > 1 else None
-    except (IndexError, ValueError):
+    except IndexError, ValueError:
         raise Conflict(f"{text[:80]!r} is not a number") from None
     if not 0 <= amount <= AMOUNT_MAX or not (most is None or 1 <= most <= REPLICAS_MAX):
         raise Conflict(f"{text[:80]!r} is out of range")

@@ -69,7 +69,7 @@ class Descriptions:
         found = list(map(self._table(large).__getitem__, filterfalse(near.__contains__, names)))
         return found + [encoded(n, known[n], networks) for n in sorted(names.keys() & near)]
 
-    def _table(self, networks: frozenset[str]) -> "_Table":
+    def _table(self, networks: frozenset[str]) -> _Table:
         table = self._tables.pop(networks, None) or _Table(self._known, networks)
         if len(self._tables) >= TABLES_MAX:
             del self._tables[next(iter(self._tables))]

@@ -7,15 +7,12 @@ import asyncio
 from collections import deque
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from orb.errors import NotFound, OrbError, Unavailable
 from orb.ids import NodeName
 from orb.v1 import agent_pb2 as pb
 from orb.v1 import types_pb2
-
-In = TypeVar("In")
-Out = TypeVar("Out")
 
 RELAYS_MAX: Final = 1_000
 """Relays through one server; more are refused, except for the following."""
@@ -32,10 +29,8 @@ PARTS_WAITING_MAX: Final = 4
 ANSWER_WITHIN_S: Final = 10.0
 """The timeout for an agent to open a requested stream, in seconds."""
 
-T = TypeVar("T")
 
-
-class Relay(Generic[In, Out]):
+class Relay[In, Out]:
     """One stream. `incoming` has messages from the agent, `outgoing` those for it."""
 
     def __init__(self, number: int, node: NodeName, waiting_max: int = CHUNKS_WAITING_MAX) -> None:
@@ -184,7 +179,7 @@ def lost(node: NodeName) -> Unavailable:
     )
 
 
-class Pipe(Generic[T]):
+class Pipe[T]:
     """A queue of at most *bound* items that either end can close."""
 
     def __init__(self, bound: int) -> None:

@@ -86,7 +86,7 @@ class Agents(AgentsServicer):
             handler = _HANDLERS[rpc.client_streaming, rpc.server_streaming]
             handlers[rpc.name] = handler(getattr(self, rpc.name), parse, _serialized)
         # Only a registered RPC has its own queue: images must not wait behind new sessions.
-        server.add_registered_method_handlers(service.full_name, handlers)  # type: ignore[attr-defined]  # the stubs lack it
+        server.add_registered_method_handlers(service.full_name, handlers)
 
     async def Session(  # noqa: N802 - gRPC's name
         self, requests: AsyncIterator[pb.AgentMessage], context: Context

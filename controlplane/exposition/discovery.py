@@ -61,7 +61,7 @@ async def servers(addresses: Mapping[ServerName, str], me: str, mine: Address, f
         try:
             told = mine if name == me else await find(address)
             place = None if told is None else await asyncio.to_thread(reached_at, address, told)
-        except (Unavailable, OSError, ValueError):
+        except Unavailable, OSError, ValueError:
             return None
         if place is None and name == me:  # only its own machine can have asked
             place = mine

@@ -28,16 +28,14 @@ _OPTIONS: Final = (
     ("grpc.enable_retries", 0),
 )
 
-Ask = Callable[[str, pb.CopyMetricsRequest], AsyncGenerator[pb.MetricsMoment, None]]
+Ask = Callable[[str, pb.CopyMetricsRequest], AsyncGenerator[pb.MetricsMoment]]
 """Asks the server at an address. Raises Unavailable or OSError."""
 
 
 def ask_with(credentials: Credentials) -> Ask:
     """A function that asks over mutual TLS, with a new connection and certificate each time."""
 
-    async def ask(
-        address: str, request: pb.CopyMetricsRequest
-    ) -> AsyncGenerator[pb.MetricsMoment, None]:
+    async def ask(address: str, request: pb.CopyMetricsRequest) -> AsyncGenerator[pb.MetricsMoment]:
         async with channel_to(address, credentials) as channel:
             call = channel.unary_stream(
                 METHOD, pb.CopyMetricsRequest.SerializeToString, pb.MetricsMoment.FromString

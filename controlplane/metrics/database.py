@@ -64,7 +64,7 @@ class Table:
     """The values by metric, encoded by `packing.pack`; one for each name."""
 
     @classmethod
-    def of(cls, kind: str, metrics: Sequence[str], rows: Mapping[str, Sequence[float]]) -> "Table":
+    def of(cls, kind: str, metrics: Sequence[str], rows: Mapping[str, Sequence[float]]) -> Table:
         """Build a table from one row of values per name."""
         names = sorted(rows)
         columns = (
@@ -312,7 +312,7 @@ class Database:
                 self._delete([Moment(*one) for one in oldest[:-1]])
             self.dropped_until = max(self.dropped_until, oldest[-2][1])
 
-    def _transaction(self) -> "_Transaction":
+    def _transaction(self) -> _Transaction:
         return _Transaction(self._file)
 
     def _one(self, question: str, *values: object) -> int:

@@ -75,7 +75,7 @@ class Latency:
 
     def add(self, counts: Sequence[int]) -> None:
         """Add responses, counted by `LATENCY_BOUNDS_MS`."""
-        self._fresh = [*map(add, self._fresh, counts)]
+        self._fresh = [*map(add, self._fresh, counts, strict=False)]
 
     def needed(
         self, now: Millis, target_ms: int, replicas: int, rate: float, surge: int = 0
@@ -92,7 +92,7 @@ class Latency:
             self._sums, self._fresh = list(_NONE), list(_NONE)
             return None
         self._slices.append(_Slice(now, self._fresh, rate))
-        self._sums, self._fresh = [*map(add, self._sums, self._fresh)], list(_NONE)
+        self._sums, self._fresh = [*map(add, self._sums, self._fresh, strict=False)], list(_NONE)
         self._forget_old(now)
         self.p99_ms = percentile(self._sums, 0.99)
         if not replicas:
@@ -114,7 +114,7 @@ class Latency:
 
     def _forget_old(self, now: Millis) -> None:
         while self._slices[0].at < now - WINDOW_MS:
-            left = [*map(sub, self._sums, self._slices[0].counts)]
+            left = [*map(sub, self._sums, self._slices[0].counts, strict=False)]
             if sum(left) < ANSWERS_MIN and self._slices[0].at >= now - WINDOW_MS_MAX:
                 return
             self._sums = left

@@ -9,7 +9,7 @@ import sqlite3
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from controlplane.metrics.database import (
     COARSE_S,
@@ -50,7 +50,6 @@ _PRIMARY: Final = 0xFF
 """The bits of an SQLite error code that give the kind of error."""
 
 log = Logger("metrics")
-T = TypeVar("T")
 
 
 class _NotKept(Exception):
@@ -188,7 +187,7 @@ class Store:
             log.warning("the history of metrics was damaged: a new one is started", why=why)
         self.replaced += 1
 
-    def _do(self, work: Callable[[], T]) -> T:
+    def _do[T](self, work: Callable[[], T]) -> T:
         """Run *work*; run it again if the file was damaged."""
         try:
             return work()
@@ -219,7 +218,7 @@ class Store:
                 log.info("metrics are stored again")
             self._is_off = False
 
-    async def _ask(self, question: Callable[[Database], T]) -> T:
+    async def _ask[T](self, question: Callable[[Database], T]) -> T:
         if self._waiting >= WAITING_MAX:
             raise Unavailable("too many requests for the history of metrics", remedy="try again")
         try:
@@ -227,7 +226,7 @@ class Store:
         except TROUBLES as error:
             raise Unavailable(f"this server has no history of metrics: {error}") from None
 
-    async def _in_thread(self, work: Callable[[], T]) -> T:
+    async def _in_thread[T](self, work: Callable[[], T]) -> T:
         done: asyncio.Future[T] = asyncio.get_running_loop().create_future()
 
         def settle(found: T | Exception) -> None:

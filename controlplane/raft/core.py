@@ -11,7 +11,7 @@ from collections import deque
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from enum import IntEnum
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 from controlplane.raft.journal import Journal
 from controlplane.raft.log import StateMachine
@@ -20,8 +20,6 @@ from controlplane.raft.settings import RaftSettings
 from controlplane.raft.snapshots import Configuration, SnapshotInfo
 from controlplane.raft.storage import Storage
 from orb.errors import OrbError
-
-T = TypeVar("T")
 
 HELD_MAX: Final = 1_024
 """Messages that wait for the disk; at the limit the oldest are dropped, which Raft allows."""
@@ -49,7 +47,7 @@ class Kind(IntEnum):
 class Worker(Protocol):
     """Runs slow work elsewhere, in order; calls *done* on the event loop."""
 
-    def submit(self, work: Callable[[], T], done: Callable[[T | Exception], None]) -> None:
+    def submit[T](self, work: Callable[[], T], done: Callable[[T | Exception], None]) -> None:
         """Run *work* and pass its result or exception to *done*."""
         ...
 

@@ -289,13 +289,13 @@ def runs_at(credentials: Credentials, name: str, address: str) -> bool:
     host, _, port = address.rpartition(":")
     try:
         plain = socket.create_connection((host.strip("[]"), int(port)), ANSWER_S)
-    except (OSError, UnicodeError):  # UnicodeError: a name with two dots in a row
+    except OSError, UnicodeError:  # UnicodeError: a name with two dots in a row
         return False
     with plain:
         try:
             with dialling.wrap_socket(plain) as connection:
                 return common_name(connection) == f"server:{name}"
-        except (ssl.SSLError, TimeoutError):
+        except ssl.SSLError, TimeoutError:
             return True  # the server may run with an expired certificate, or be too busy
         except OSError:
             return False

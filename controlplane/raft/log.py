@@ -75,7 +75,7 @@ class Member:
     """Whether it answers with another folder than the one that the cluster knows: it lost its votes
     and entries, and does not count. For a learner, only while an empty server answers: `orbctl
     server replace` removes it then, and must not do so because its predecessor has returned."""
-    cut: "Cut | None" = None
+    cut: Cut | None = None
     """What was missing at the end of its log when it started; None if nothing."""
     certificate_ends: Millis | None = None
     """When the certificate expires that it has shown to the server that answers."""

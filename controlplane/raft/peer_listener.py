@@ -37,7 +37,7 @@ def is_loopback(host: str) -> bool:
     """
     try:
         found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
-    except (OSError, UnicodeError):  # UnicodeError: a name with two dots in a row
+    except OSError, UnicodeError:  # UnicodeError: a name with two dots in a row
         return False
     return all(ip_address(str(place[0]).partition("%")[0]).is_loopback for *_, place in found)
 

@@ -5,12 +5,9 @@ data again if another program has deleted a file.
 """
 
 from collections.abc import Callable
-from typing import TypeVar
 
 from controlplane.raft.commit_mark import CommitMark
 from controlplane.raft.install import Install
-
-T = TypeVar("T")
 
 
 class Purge(Install):
@@ -74,7 +71,7 @@ class Purge(Install):
 
         self.around.bulk.submit(require, done)
 
-    def _ask(self, work: Callable[[], T], use: Callable[[T], None]) -> None:
+    def _ask[T](self, work: Callable[[], T], use: Callable[[T], None]) -> None:
         """Run *work* in the thread of the log; after an error it is repeated later."""
         self._purging = True
 

@@ -47,10 +47,10 @@ class Inbound(asyncio.Protocol):
 
     def __init__(
         self,
-        admit: Callable[[str, "Inbound"], bool],
+        admit: Callable[[str, Inbound], bool],
         greeted: Callable[[str, Hello | Known], None],
         receive: Callable[[str, str, Message], None],
-        gone: Callable[["Inbound"], None],
+        gone: Callable[[Inbound], None],
         within_s: float = MESSAGE_WITHIN_S,
     ) -> None:
         self._within_s = within_s

@@ -4,9 +4,6 @@ import asyncio
 import queue
 import threading
 from collections.abc import Callable
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
 class ThreadWorker:
@@ -18,7 +15,7 @@ class ThreadWorker:
         self._thread = threading.Thread(target=self._work, name=name, daemon=True)
         self._thread.start()
 
-    def submit(self, work: Callable[[], T], done: Callable[[T | Exception], None]) -> None:
+    def submit[T](self, work: Callable[[], T], done: Callable[[T | Exception], None]) -> None:
         """Run *work* in the thread; pass its result or exception to *done* on the loop."""
 
         def job() -> None:

@@ -43,10 +43,10 @@ class _Load:
     exclusive: frozenset[tuple[int, int] | ServiceKey] = frozenset()
     """Host ports, and services with a limit per node."""
 
-    def __add__(self, other: "_Load") -> "_Load":
+    def __add__(self, other: _Load) -> _Load:
         return _Load(self.needs + other.needs, self.exclusive | other.exclusive)
 
-    def clashes_with(self, other: "_Load") -> bool:
+    def clashes_with(self, other: _Load) -> bool:
         return not self.exclusive.isdisjoint(other.exclusive)
 
 
@@ -66,13 +66,13 @@ class _Scarce(NamedTuple):
     needs_of_rivals: Resources = Resources()
     has_clash: bool = False
 
-    def beside(self, load: _Load) -> "_Scarce":
+    def beside(self, load: _Load) -> _Scarce:
         clashes, needs = self.has_clash or self.load.clashes_with(load), self.needs_of_rivals
         return self._replace(
             rivals=self.rivals + 1, needs_of_rivals=needs + load.needs, has_clash=clashes
         )
 
-    def after_growth(self, node: NodeName, load: _Load) -> "_Scarce | None":
+    def after_growth(self, node: NodeName, load: _Load) -> _Scarce | None:
         """With less to spare on that node; None if it would no longer fit there."""
         if node not in self.nodes or self.load.clashes_with(load):
             return None

@@ -253,7 +253,7 @@ def _hung(gate: Gate, new: Measured, old: Measured, weight: int, least: float) -
         yield _lasting(odds(mine, theirs, SLOW_SHARE), new, new.unanswered.hung_slices), what
 
 
-def _stands_out(gate: Gate, new: "Sample", old: "Sample", least: float) -> bool:
+def _stands_out(gate: Gate, new: Sample, old: Sample, least: float) -> bool:
     """Whether both revisions had enough requests, and the new one far more unanswered ones, and
     more than the share *least*."""
     is_enough = min(new.total, old.total) >= max(1, gate.min_requests)
@@ -268,25 +268,25 @@ def _lasting(found: float, new: Measured, slices: int) -> float:
     return 1.0 if new.peaks else max(found, SURE)
 
 
-def _counts_in_step(new: "Sample", old: "Sample", allowed: float, peaks: Sequence[int]) -> bool:
+def _counts_in_step(new: Sample, old: Sample, allowed: float, peaks: Sequence[int]) -> bool:
     """Whether the bad requests of a whole step are clearly more, and not from a single incident."""
     usual = old.share if old.total else allowed
     return new.share > STEP_FACTOR * usual and not _is_past_incident(new, peaks)
 
 
-def _is_past_incident(new: "Sample", peaks: Sequence[int]) -> bool:
+def _is_past_incident(new: Sample, peaks: Sequence[int]) -> bool:
     """Whether the bad requests of a whole step are mostly from a single incident. That was judged
     in its minute, and a few stray ones in other slices must not make it look persistent."""
     return bool(peaks) and new.bad < SLICES_MIN * peaks[0] and new.share < SEVERE
 
 
-def _persistent(found: float, new: "Sample", spread: Sequence[int]) -> float:
+def _persistent(found: float, new: Sample, spread: Sequence[int]) -> float:
     """The probability, but at most a doubt for a short incident."""
     is_brief = bool(spread) and max(spread) < SLICES_MIN and new.share < SEVERE
     return max(found, SURE) if is_brief else found
 
 
-def _slower(seen: Measured, limit_ms: int) -> "Sample":
+def _slower(seen: Measured, limit_ms: int) -> Sample:
     """The requests that are certainly slower than the limit."""
     return Sample(sum(seen.latency_ms[_first_slower(limit_ms) :]), sum(seen.latency_ms))
 

@@ -6,7 +6,7 @@ names more objects than one step of the log should carry.
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Final, TypeVar
+from typing import Final
 
 from controlplane.state.commands import (
     TASKS_PER_COMMAND_MAX,
@@ -24,7 +24,6 @@ from orb.ids import AppKey, Millis, ReplicaKey
 LEFT_OUT_MS: Final = Millis(30_000)
 """How long an app is excluded from a decision that failed because of it."""
 
-T = TypeVar("T")
 
 THINGS_PER_COMMAND_MAX: Final = 2_000
 """Tasks or replicas that one command of the leader names; a larger one is split."""
@@ -68,7 +67,7 @@ class Isolation:
         """Drop all data when this server no longer leads."""
         self._faults.clear()
 
-    def run(
+    def run[T](
         self, name: str, decision: Callable[[State], T], state: State, now: Millis, nothing: T
     ) -> T:
         """The result of *decision*; if it fails, its result without the apps that cause that; or
@@ -87,7 +86,7 @@ class Isolation:
         self._forget(name, out)
         return result
 
-    def _try_without(
+    def _try_without[T](
         self, name: str, decision: Callable[[State], T], state: State, now: Millis, error: Exception
     ) -> T | None:
         try:
@@ -120,7 +119,7 @@ class Isolation:
             }
 
 
-def _guilty(
+def _guilty[T](
     decision: Callable[[State], T], state: State, apps: Sequence[AppKey]
 ) -> Iterator[tuple[AppKey, Exception]]:
     """The apps that each cause the error by themselves, found by binary search."""
@@ -216,6 +215,6 @@ def size_of(command: Single) -> int:
             return 1
 
 
-def _slices(things: Sequence[T]) -> Iterator[tuple[T, ...]]:
+def _slices[T](things: Sequence[T]) -> Iterator[tuple[T, ...]]:
     for start in range(0, len(things), THINGS_PER_COMMAND_MAX):
         yield tuple(things[start : start + THINGS_PER_COMMAND_MAX])

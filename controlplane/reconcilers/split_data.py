@@ -112,7 +112,7 @@ def why_it_cannot_join(state: State, place: Place, revision: int) -> str:
     for leader in leaders if nodes else ():
         there = [task.node for task in state.tasks_in(leader) if task.wanted]
         there += filter(None, [data_home(state, leader)])
-        if there and None not in there and nodes.keys().isdisjoint(there):
+        if there and None not in there and not any(one in nodes for one in there):
             home, other = next(iter(nodes.items()))
             data = "its data" if other == key else f"the data of {other.name}"
             first = colocation.firsts(state, key)[0]

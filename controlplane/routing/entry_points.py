@@ -1,20 +1,19 @@
 """Entry points for requests, and a table that knows which of them overlap."""
 
 from collections.abc import Iterable, Iterator, Mapping
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from controlplane.state import claims
 from controlplane.state.tables import Service
 from orb.spec import Protocol, PublishMode, ServiceSpec
 
-T = TypeVar("T")
 EntryPoint = claims.PortPlace | str
 """An entry point for requests: a port of the nodes, or a host name with its path."""
 EntryPoints = Mapping[EntryPoint, None]
 NO_ENTRY_POINTS: Final[EntryPoints] = {}
 
 
-class ByEntryPoint(Generic[T]):
+class ByEntryPoint[T]:
     """Values by entry point. Services may have the same port at different addresses; a port at all
     addresses is also that of each one."""
 

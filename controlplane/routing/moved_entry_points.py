@@ -113,7 +113,7 @@ class MovedEntryPoints:
         are_enough = len(complete) >= max(1, len(tasks) // 2)
         return complete if are_enough and not service.is_stateful else tasks
 
-    def _moves_in(self, app: AppKey) -> "_Moves":
+    def _moves_in(self, app: AppKey) -> _Moves:
         if app not in self._moves:
             self._moves[app] = _moves(self._state, app)
         return self._moves[app]
@@ -153,7 +153,7 @@ class MovedEntryPoints:
             yield from filter(held.overlapping, claimed_by(service))
 
 
-def _of_good(state: State, app: App, moves: "_Moves") -> tuple[set[str], ByEntryPoint[bool]]:
+def _of_good(state: State, app: App, moves: _Moves) -> tuple[set[str], ByEntryPoint[bool]]:
     """The services of the last good release, and the entry points that they are losing but at which
     they still answer."""
     good = last_done(state, app.key, app.release)

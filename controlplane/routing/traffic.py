@@ -52,7 +52,7 @@ class _Row:
         for bucket, count in enumerate(latency):
             self.latency[bucket] += sign * count
 
-    def add_report(self, part: "_Row", one: Traffic) -> None:
+    def add_report(self, part: _Row, one: Traffic) -> None:
         """Add a report to this sum and to its current slice *part*."""
         expired = _NONE_EXPIRED
         if any(one.expired_ms):
@@ -73,7 +73,7 @@ class _Row:
             for row in (part, self):
                 row.unanswered = row.unanswered.plus(more)
 
-    def spread_by(self, part: "_Row", errors: int, latency: Iterable[int]) -> None:
+    def spread_by(self, part: _Row, errors: int, latency: Iterable[int]) -> None:
         """Count the errors and latencies that the slice *part* did not have yet."""
         had_errors, had = part.unexpired
         self.spread[0] += errors > 0 and not had_errors
@@ -81,7 +81,7 @@ class _Row:
             if count and not had[bucket]:
                 self.spread[1 + bucket] += 1
 
-    def forget(self, part: "_Row") -> None:
+    def forget(self, part: _Row) -> None:
         """Remove the slice *part* from the sum."""
         self.add(part.requests, part.errors, part.latency, -1)
         if part.unanswered.attempts or part.unanswered.hung:
@@ -135,7 +135,7 @@ class Total:
     def _peaks_so_far(self) -> tuple[int, ...]:
         errors, latency = self._part.unexpired
         slower = reversed([*accumulate(reversed(latency))])
-        return tuple(map(max, self._peaks, (errors, *slower)))
+        return tuple(map(max, self._peaks, (errors, *slower), strict=False))
 
 
 Slice = Mapping[SpecKey, _Row]

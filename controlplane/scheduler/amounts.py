@@ -58,7 +58,7 @@ class Amounts:
     def __init__(self, table: Ints) -> None:
         self.table = table
 
-    def copy(self) -> "Amounts":
+    def copy(self) -> Amounts:
         """An independent copy."""
         return Amounts(self.table.copy())
 
@@ -84,15 +84,15 @@ class Amounts:
             has = self.table[place]
             has[rows] -= times * amount
 
-    def plus(self, held: Holdings) -> "Amounts":
+    def plus(self, held: Holdings) -> Amounts:
         """These amounts plus all that is in use."""
         return self._with(held, np.add)
 
-    def highest(self, held: Holdings) -> "Amounts":
+    def highest(self, held: Holdings) -> Amounts:
         """For each resource, these amounts or the largest single use, whichever is more."""
         return self._with(held, np.maximum)
 
-    def _with(self, held: Holdings, combine: np.ufunc) -> "Amounts":
+    def _with(self, held: Holdings, combine: np.ufunc) -> Amounts:
         more = self.copy()
         rows, amounts = held.columns()
         for place, amount in enumerate(amounts):
@@ -104,7 +104,7 @@ class Amounts:
         columns = zip(base, *[needs.each for needs in held], strict=True)
         self.table[:, row] = [has + max(most, default=0) for has, *most in columns]
 
-    def lower_to(self, row: int, other: "Amounts") -> None:
+    def lower_to(self, row: int, other: Amounts) -> None:
         """Limit the amounts of a node to those in *other*."""
         np.minimum(self.table[:, row], other.table[:, row], out=self.table[:, row])
 

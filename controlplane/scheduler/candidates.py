@@ -16,7 +16,7 @@ from controlplane.scheduler.spread import Where, group_name, value_of, where
 from controlplane.state.tables import Node, State
 from orb.constraints import matches, parse_stored
 from orb.errors import InvalidInput
-from orb.ids import NodeName  # noqa: TC001 - at run time too, as everywhere
+from orb.ids import NodeName
 from orb.resources import Resources
 
 MASKS_REMEMBERED_MAX: Final = 4_096
@@ -105,11 +105,11 @@ class Candidates:
             return
         nodes = list(map(state.nodes.__getitem__, self.names))
         held = list(map(state.reserved.get, self.names))
-        moved = list(compress(count(), map(is_not, nodes, self.nodes)))
+        moved = list(compress(count(), map(is_not, nodes, self.nodes, strict=False)))
         if any(_new_kinds(nodes[row], self.resources) for row in moved):
             self._rebuild(state)
             return
-        refilled = compress(count(), map(is_not, held, self.held))
+        refilled = compress(count(), map(is_not, held, self.held, strict=False))
         if any(_asks_differ(nodes[row], self.nodes[row]) for row in moved):
             self._forget()
         self.nodes, self.held = nodes, held
@@ -137,7 +137,7 @@ class Candidates:
                 self._set_node(row)
                 self._set_free(row)
 
-    def _copy_rows(self, before: "Candidates") -> Collection[int]:
+    def _copy_rows(self, before: Candidates) -> Collection[int]:
         """Copy the unchanged rows and return them: thousands of nodes may join one by one."""
         same = {
             row: old

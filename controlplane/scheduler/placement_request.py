@@ -98,7 +98,7 @@ class PlacementRequest:
     """Whether its task must not go to *home* alone: the old one keeps its sidecars running."""
     companion_tasks: list[TaskId] = field(default_factory=list)
     """Tasks of other replicas that go to the same node, in this order."""
-    companions: list["PlacementRequest"] = field(default_factory=list)
+    companions: list[PlacementRequest] = field(default_factory=list)
     """The requirements of all others that go there; *demand* is then the sum of all."""
     same_service_count: int = 0
     """The number of other tasks of its service in the group."""
@@ -154,7 +154,7 @@ class PlacementRequest:
         return -self.priority, self.reserved_node is None, later, self.tasks[self.settled]
 
     @property
-    def after_stops(self) -> "PlacementRequest":
+    def after_stops(self) -> PlacementRequest:
         """The requirements after stopping tasks have ended."""
         return (
             self

@@ -90,7 +90,7 @@ class _Applied(msgspec.Struct, array_like=True, tag="applied"):
     number: int
     changed: bool
     details: tuple[str, ...]
-    parts: "tuple[_Applied | _Refused, ...]"
+    parts: tuple[_Applied | _Refused, ...]
 
 
 class _Refused(msgspec.Struct, array_like=True, tag="refused"):

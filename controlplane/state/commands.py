@@ -372,7 +372,7 @@ class Applied:
     """False if there was nothing to change."""
     details: tuple[str, ...] = ()
     """For ApplyApp: the changes, one line each."""
-    parts: tuple["Answer", ...] = ()
+    parts: tuple[Answer, ...] = ()
     """For a batch: the answers in the order of the commands."""
 
 

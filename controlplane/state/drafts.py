@@ -2,9 +2,7 @@
 
 from collections.abc import Callable
 from functools import cache
-from typing import Any, TypeVar
-
-Record = TypeVar("Record")
+from typing import Any
 
 
 @cache
@@ -20,7 +18,7 @@ def _drafting(kind: Any) -> Callable[[Any], Any]:
     return made["drafted"]
 
 
-def changed(record: Record, **changes: object) -> Record:
+def changed[Record](record: Record, **changes: object) -> Record:
     """Like `dataclasses.replace`, in a tenth of the time."""
     kind: Any = record.__class__
     draft = _drafting(kind)(record)

@@ -2,7 +2,7 @@
 
 from collections.abc import Hashable
 from dataclasses import replace
-from typing import Final, TypeVar
+from typing import Final
 
 from controlplane.state import blobs, claims
 from controlplane.state.drafts import changed
@@ -19,10 +19,6 @@ ROUTES_GONE_MAX: Final = 10_000
 DISKS_RULES: Final = 3
 """Since these rules, a volume on a disk (`type: ext4`) ties a replica to its node like a folder.
 Also, a service that is being removed leads no added replicas to its data."""
-
-K = TypeVar("K", bound=Hashable)
-V = TypeVar("V", bound=Hashable)
-R = TypeVar("R")
 
 
 def put_task(state: State, task: Task) -> None:
@@ -342,7 +338,7 @@ def _let_go(state: State, task: Task, node: NodeName | None) -> None:
         state.nodes[node] = replace(here, squeezed=False)
 
 
-def _forget(table: dict[K, dict[V, R]], key: K, item: V) -> None:
+def _forget[K: Hashable, V: Hashable, R](table: dict[K, dict[V, R]], key: K, item: V) -> None:
     """Remove *item*, and the row if it becomes empty."""
     row = table[key]
     del row[item]

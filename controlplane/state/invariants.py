@@ -214,7 +214,9 @@ def _bounds(state: State) -> Iterator[str]:
     numbers = [event.sequence for event in state.events]
     first = numbers[0] if len(numbers) == EVENTS_MAX else 1
     before = [first - 1, *numbers]
-    if before[-1] != state.events_seen or not all(map(_follows, state.events, before)):
+    if before[-1] != state.events_seen or not all(
+        map(_follows, state.events, before, strict=False)
+    ):
         yield "the events are not numbered without gaps"
     lasting = [event.sequence for event in state.lasting]
     if lasting != sorted({number for number in lasting if number < first}):

@@ -142,7 +142,7 @@ def _rename_in_records(state: State, names: dict[NodeName, NodeName]) -> None:
     old = names.keys()
     for task in [t for t in state.tasks.values() if t.node in old or not old.isdisjoint(t.avoid)]:
         indexes.put_task(state, replace(task, node=one(task.node), avoid=each(task.avoid)))
-    for replica in [r for r in state.replicas.values() if not old.isdisjoint(_all_nodes(r))]:
+    for replica in [r for r in state.replicas.values() if any(n in old for n in _all_nodes(r))]:
         renamed = replace(
             replica,
             home=one(replica.home),

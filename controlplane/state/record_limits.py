@@ -7,14 +7,12 @@ and they must not push out those of the apps that exist.
 from collections import Counter
 from collections.abc import Callable, Hashable, Sequence
 from dataclasses import replace
-from typing import Final, TypeVar
+from typing import Final
 
 from controlplane.state import indexes
 from controlplane.state.left_data import FOLDERS
 from controlplane.state.tables import State
 from orb.ids import AppKey
-
-T = TypeVar("T")
 
 LEFT_MAX: Final = 1_000
 """Volumes and folders of removed replicas that are recorded for a node, as many of deleted apps,
@@ -47,7 +45,7 @@ def renew(state: State, app: AppKey) -> None:
         indexes.put_node(state, replace(node, used=tuple(used), left=tuple(left)))
 
 
-def newest(records: Sequence[T], limit: int, kind_of: Callable[[T], Hashable]) -> tuple[T, ...]:
+def newest[T](records: Sequence[T], limit: int, kind_of: Callable[[T], Hashable]) -> tuple[T, ...]:
     """The last *limit* records of each kind, in their order."""
     if len(records) <= limit:
         return tuple(records)

@@ -171,7 +171,7 @@ class Use:
     """The services that have used the volume since its removed node joined again; None if this
     record was never set aside (controlplane.state.removed_nodes)."""
 
-    def resumed(self, service: str) -> "Use":
+    def resumed(self, service: str) -> Use:
         """This record once the service has used the volume again."""
         if self.resumed_by is None or service in self.resumed_by:
             return self

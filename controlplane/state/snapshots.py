@@ -90,12 +90,12 @@ class _Table:
 
     copy: Callable[[State], Iterable[object]]
     """A cheap copy that later changes do not affect."""
-    decoder: "msgspec.msgpack.Decoder[list[Any]]"
+    decoder: msgspec.msgpack.Decoder[list[Any]]
     put: Callable[[State, Any], None]
     per_frame: int = RECORDS_PER_FRAME_MAX
 
 
-def _decoder(kind: Any) -> "msgspec.msgpack.Decoder[list[Any]]":
+def _decoder(kind: Any) -> msgspec.msgpack.Decoder[list[Any]]:
     return msgspec.msgpack.Decoder(list[kind])
 
 

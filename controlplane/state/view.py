@@ -24,7 +24,7 @@ class Unanswered:
     hung_slices: int = 0
     """The numbers of time slices with such requests."""
 
-    def plus(self, other: "Unanswered", sign: int = 1) -> "Unanswered":
+    def plus(self, other: Unanswered, sign: int = 1) -> Unanswered:
         """The sum; the difference with a *sign* of -1."""
         return Unanswered(
             attempts=self.attempts + sign * other.attempts,
@@ -51,7 +51,7 @@ class Expired:
         """Their number."""
         return sum(self.latency_ms)
 
-    def plus(self, other: "Expired", sign: int = 1) -> "Expired":
+    def plus(self, other: Expired, sign: int = 1) -> Expired:
         """The sum, without a peak; the difference with a *sign* of -1."""
         pairs = zip_longest(self.latency_ms, other.latency_ms, fillvalue=0)
         counts = tuple(mine + sign * theirs for mine, theirs in pairs)
@@ -62,7 +62,7 @@ class Expired:
         """The errors and latencies of the other requests, given those of all."""
         if not self.latency_ms:
             return errors, latency_ms
-        return errors - self.calls, tuple(map(sub, latency_ms, self.latency_ms))
+        return errors - self.calls, tuple(map(sub, latency_ms, self.latency_ms, strict=False))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -161,7 +161,7 @@ def _parts(kind: Any) -> tuple[tuple[str, str, Any], ...]:
     return tuple((one.name, _word(kind, one.name), _default(one)) for one in fields(kind))
 
 
-def _default(one: "Field[Any]") -> Any:
+def _default(one: Field[Any]) -> Any:
     return one.default if one.default_factory is MISSING else one.default_factory()
 
 

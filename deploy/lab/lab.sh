@@ -1,14 +1,14 @@
 #!/bin/sh
 # The lab on this machine: `lab.sh up | down | base | wheels | image`. See docker-compose.yml.
 #
-# BASE is the base image. The default is debian:12-slim. If that cannot be pulled and debootstrap is
-# installed, the script creates a base from Debian packages.
+# BASE is the base image. The default is python:3.15-slim. If that cannot be pulled and debootstrap is
+# installed, the script creates a base from Debian packages and the Python of this machine.
 # PIP_FLAGS, such as `--index-url URL`, is for pip in the image. It downloads packages only if those of
 # this machine do not fit the Python of the image.
 set -eu
 cd "$(dirname "$0")/../.."
 image=${ORB_LAB_IMAGE:-orb:lab}
-made=orb-lab-base:12
+made=orb-lab-base:3.15
 venv=${VENV:-.venv}
 
 say() { echo "lab: $*"; }
@@ -23,22 +23,32 @@ compose() {
 
 base() {
   if [ -n "${BASE:-}" ]; then return; fi
-  BASE=debian:12-slim
+  BASE=python:3.15-slim
   if docker image inspect "$BASE" >/dev/null 2>&1 || docker pull --quiet "$BASE" >/dev/null 2>&1; then
     return
   fi
   BASE=$made
   if docker image inspect "$BASE" >/dev/null 2>&1; then return; fi
   command -v debootstrap >/dev/null || {
-    echo "debian:12-slim cannot be pulled. Name another base with BASE=…, or install debootstrap." >&2
+    echo "python:3.15-slim cannot be pulled. Name another base with BASE=…, or install debootstrap." >&2
     exit 1
   }
+  python=$("$venv/bin/python" -c 'import os, sys; print(os.path.realpath(sys.base_prefix))')
+  case "$python" in / | /usr)
+    echo "python:3.15-slim cannot be pulled, and the Python of the system cannot be copied. Name another base with BASE=…" >&2
+    exit 1
+    ;;
+  esac
   say "no registry answers: creating $made from Debian packages (a minute) …"
   root=$(mktemp -d)
   debootstrap --variant=minbase \
-    --include=ca-certificates,conntrack,docker.io,haproxy,iptables,iproute2,nftables,procps,python3,python3-venv,tini,wireguard-go,wireguard-tools \
+    --include=ca-certificates,conntrack,docker.io,haproxy,iptables,iproute2,nftables,procps,tini,wireguard-go,wireguard-tools \
     bookworm "$root" >/dev/null
   rm -rf "$root"/var/cache/apt/* "$root"/var/lib/apt/lists/*
+  mkdir -p "$root$python"
+  cp -a "$python/." "$root$python"
+  [ "$python" = /usr/local ] || ln -s "$python/bin/python3" "$root/usr/local/bin/"
+  chmod 755 "$root"
   tar -C "$root" -c . | docker import - "$made" >/dev/null
   rm -rf "$root"
 }
@@ -46,7 +56,7 @@ base() {
 wheels() {
   say "collecting the packages …"
   rm -rf build/wheels
-  "$venv/bin/pip" wheel --quiet --disable-pip-version-check --wheel-dir build/wheels '.[all]' 'hatchling>=1.21' 'editables'
+  "$venv/bin/pip" wheel --quiet --disable-pip-version-check --wheel-dir build/wheels '.[all]' 'hatchling>=1.33' 'editables'
 }
 
 build_with() {

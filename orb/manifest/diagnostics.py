@@ -142,7 +142,7 @@ class Problems:
         for name in names:
             self.blanks.setdefault((place.file, place.line), {}).setdefault(name, place)
 
-    def take(self, others: "Problems") -> None:
+    def take(self, others: Problems) -> None:
         """Add the findings of another collection."""
         for each in others.found:
             self._add(each.severity, each.place, each.message, each.remedy)

@@ -5,7 +5,7 @@ Ambiguous values are quoted.
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 Value = None | bool | int | float | str | Sequence["Value"] | Mapping[str, "Value"]
 
@@ -13,7 +13,6 @@ _PLAIN: Final = re.compile(r"[A-Za-z_/][A-Za-z0-9_./-]*")
 _MISREAD: Final = frozenset({"null", "true", "false", "yes", "no", "on", "off", "y", "n"})
 _ESCAPES: Final = {"\\": "\\\\", '"': '\\"', "\n": "\\n", "\t": "\\t", "\r": "\\r"}
 
-_T = TypeVar("_T")
 _UNITS: Final = ((1 << 30, "G"), (1 << 20, "M"), (1 << 10, "K"))
 
 
@@ -97,7 +96,7 @@ def pairs(values: Mapping[str, str]) -> Mapping[str, Value]:
     return {name: text(value) for name, value in values.items()}
 
 
-def word(words: Mapping[str, _T], value: _T) -> str:
+def word[T](words: Mapping[str, T], value: T) -> str:
     """The word for a value."""
     return next(name for name, each in words.items() if each == value)
 

@@ -120,7 +120,7 @@ def carried(item: Node, mount: Mount, source: str, context: Context) -> list[Gra
     try:
         files = _small_files(path)
         size = sum(each.stat().st_size for each in files)
-    except (OSError, ValueError):  # other checks report a path with a zero byte
+    except OSError, ValueError:  # other checks report a path with a zero byte
         return []
     if size > context.given.room:
         return []
@@ -174,7 +174,7 @@ def content_of(mount: Mount, source: str, context: Context) -> str:
     try:
         files = _small_files(path)
         parts = [f"{file.relative_to(path)}\0{digest_of(file.read_bytes())}" for file in files]
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ""
     return digest_of("\n".join(parts).encode(errors="surrogateescape")) if parts else ""
 

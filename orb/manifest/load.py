@@ -102,9 +102,9 @@ class Loaded:
     """The profiles by service, also of unselected ones."""
     listed_profiles: tuple[str, ...] = ()
     """The profiles of COMPOSE_PROFILES."""
-    whole: "Loaded | None" = None
+    whole: Loaded | None = None
     """The manifest with all services, if this one is limited to some."""
-    all_profiles: "Loaded | None" = None
+    all_profiles: Loaded | None = None
     """The manifest with all profiles, if that was needed to choose some."""
     unselected_links: Mapping[str, tuple[tuple[str, str], ...]] = field(default_factory=dict)
     """For each unselected service, its linked services with their additional names."""

@@ -45,7 +45,7 @@ def _is_file_or_socket(path: str) -> bool:
     """Whether the path is a file or a socket on this machine."""
     try:
         return Path(path).exists() and not Path(path).is_dir()
-    except (OSError, ValueError):  # such as a path with a zero byte
+    except OSError, ValueError:  # such as a path with a zero byte
         return False
 
 
@@ -56,5 +56,5 @@ def _has_content(path: str) -> bool:
         return found.is_file() or any(found.iterdir())
     except PermissionError:  # such as the files of a database, or keys of root
         return True
-    except (OSError, ValueError):  # such as a path with a zero byte
+    except OSError, ValueError:  # such as a path with a zero byte
         return False

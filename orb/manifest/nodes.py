@@ -27,7 +27,7 @@ class Scalar:
     text: str
     value: ScalarValue
     directive: Directive = Directive.NONE
-    unfilled: "Scalar | None" = None
+    unfilled: Scalar | None = None
     """What an included file has here, if that is a variable without a value."""
 
 
@@ -36,7 +36,7 @@ class Entry:
     """The place of a key, and the value under it."""
 
     key_place: Place
-    node: "Node"
+    node: Node
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +62,7 @@ class ListNode:
     """A list of values."""
 
     place: Place
-    items: tuple["Node", ...] = ()
+    items: tuple[Node, ...] = ()
     directive: Directive = Directive.NONE
 
 

@@ -7,11 +7,9 @@ restrict access are always reported.
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from orb.validate.shapes import PORT_MAX
-
-T = TypeVar("T")
 
 _TRAEFIK: Final = "traefik."
 _ROUTER: Final = re.compile(r"traefik\.http\.routers\.([^.]+)\.(.+)")
@@ -220,7 +218,9 @@ def _of_caddy(labels: Mapping[str, str]) -> Proxied:
         }
         port = _number("".join(_UPSTREAM_PORT.findall(" ".join(inner.values()))[:1]))
         hosts = [_bare(text) for text in addresses.replace(",", " ").split()]
-        if all(map(_HOST.fullmatch, hosts)) and all(map(_is_plain, inner, inner.values())):
+        if all(map(_HOST.fullmatch, hosts)) and all(
+            map(_is_plain, inner, inner.values(), strict=False)
+        ):
             sites += [Site(host, port=port) for host in hosts]
         else:
             unclear.append(block)
@@ -268,5 +268,5 @@ def _number(text: str) -> int:
     return number if number <= PORT_MAX else 0
 
 
-def _unique(items: Iterable[T]) -> tuple[T, ...]:
+def _unique[T](items: Iterable[T]) -> tuple[T, ...]:
     return tuple(dict.fromkeys(items))

@@ -121,7 +121,7 @@ def _identity(path: str) -> _File:
     """The same for all links to a file. The file of an unused secret need not exist."""
     try:
         found = Path(path).stat()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return path
     return found.st_dev, found.st_ino
 

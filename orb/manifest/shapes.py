@@ -71,15 +71,15 @@ class Word:
 class Either:
     """Values that end with `%`, booleans and numbers must match *special*; all others *other*."""
 
-    special: "Percent | Flag | Count"
-    other: "Count | Text"
+    special: Percent | Flag | Count
+    other: Count | Text
 
 
 @dataclass(frozen=True, slots=True)
 class Each:
     """A list of *item*; with *or_one* a single one may be written without a list."""
 
-    item: "Shape"
+    item: Shape
     or_one: bool = False
 
 
@@ -87,14 +87,14 @@ class Each:
 class Named:
     """A map from any name to *value*."""
 
-    value: "Shape"
+    value: Shape
 
 
 @dataclass(frozen=True, slots=True)
 class Field:
     """The value of a key, and its description for users."""
 
-    shape: "Shape"
+    shape: Shape
     says: str
 
 

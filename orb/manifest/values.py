@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from decimal import Decimal, InvalidOperation
 from difflib import get_close_matches
-from typing import Final, TypeVar
+from typing import Final
 
 from orb.contents import MODE_MAX
 from orb.errors import InvalidInput
@@ -25,8 +25,6 @@ from orb.manifest.nodes import (
     looks_like_service,
 )
 from orb.manifest.other_keys import TOP, X_ORB
-
-_T = TypeVar("_T")
 
 DURATION_MS_MAX: Final = 366 * 24 * 3600 * 1000
 """The longest duration: a year."""
@@ -235,7 +233,7 @@ class Values:
             return node.text
         return self.text(node, what)
 
-    def choice(self, node: Node, what: str, choices: Mapping[str, _T]) -> _T | None:
+    def choice[T](self, node: Node, what: str, choices: Mapping[str, T]) -> T | None:
         """One of some words."""
         text = self.text(node, what)
         if text is None or text in choices:
@@ -270,9 +268,9 @@ class Values:
             self.problems.warn(node.place, message, "Write `sh -c '…'` around it to have one.")
         return found
 
-    def optional(
-        self, entries: Mapping[str, Entry], name: str, read: Callable[[Node, str], _T | None]
-    ) -> _T | None:
+    def optional[T](
+        self, entries: Mapping[str, Entry], name: str, read: Callable[[Node, str], T | None]
+    ) -> T | None:
         """The value of the key *name*, parsed by *read*; None if it is missing."""
         entry = entries.get(name)
         return None if entry is None else read(entry.node, f"`{name}`")

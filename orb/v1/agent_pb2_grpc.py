@@ -6,7 +6,7 @@ import warnings
 from orb.v1 import agent_pb2 as orb_dot_v1_dot_agent__pb2
 from orb.v1 import types_pb2 as orb_dot_v1_dot_types__pb2
 
-GRPC_GENERATED_VERSION = '1.85.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 

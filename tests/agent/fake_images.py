@@ -84,7 +84,7 @@ class FakeImages:
     async def held_layers(self, layers: Sequence[str]) -> int:
         return min(self.held, len(layers))
 
-    async def save(self, identity: str) -> AsyncGenerator[bytes, None]:
+    async def save(self, identity: str) -> AsyncGenerator[bytes]:
         self.saves += 1
         archive = self.archives[identity]
         for at in range(0, len(archive), 100_000):

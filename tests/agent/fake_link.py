@@ -1,17 +1,13 @@
 """A server and the way to it, for tests of the agent's side of the talk."""
 
 import asyncio
-from typing import Generic, TypeVar
 
 from agent.link import LinkBroken
 from orb.v1 import agent_pb2 as pb
 from orb.v1 import types_pb2
 
-Out = TypeVar("Out")
-In = TypeVar("In")
 
-
-class FakeExchange(Generic[Out, In]):
+class FakeExchange[Out, In]:
     """What the agent sent, and what the server says to it; an error is raised to the agent."""
 
     def __init__(self) -> None:

@@ -21,7 +21,7 @@ class Bench:
     def _ring(self) -> None:
         self.rung += 1
 
-    async def wait_for(self, *digests: str) -> "asyncio.Task[dict[str, bytes]]":
+    async def wait_for(self, *digests: str) -> asyncio.Task[dict[str, bytes]]:
         async def fetch() -> dict[str, bytes]:
             return dict(await self.contents.fetch(digests))
 

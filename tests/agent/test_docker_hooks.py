@@ -102,7 +102,7 @@ def test_a_command_that_a_restarted_engine_has_forgotten_is_run_again() -> None:
 class Unaware(Engine):
     """It misses the end of a command after 5 s, as containerd is away for *away_s*."""
 
-    def __init__(self, process: "subprocess.Popen[bytes]", away_s: int, container: str) -> None:
+    def __init__(self, process: subprocess.Popen[bytes], away_s: int, container: str) -> None:
         super().__init__(None)
         self.process, self.away_s, self.container = process, away_s, container
         self.asked_s = 0.0

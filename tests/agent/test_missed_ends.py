@@ -30,7 +30,7 @@ class Engine:
         self.ends = MissedEnds(cast("Any", self))
         self.shown = Running(task=TaskId(1), container_id=container, started=True, running=True)
 
-    async def connect(self) -> "Engine":
+    async def connect(self) -> Engine:
         return self
 
     async def read(self, question: Any, *arguments: str) -> None:

@@ -30,7 +30,7 @@ class Saving:
         self.sent: list[tuple[int, str]] = []
         """Each signal, with its time in seconds."""
 
-    async def connect(self) -> "Saving":
+    async def connect(self) -> Saving:
         return self
 
     async def change(self, call: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
@@ -38,7 +38,7 @@ class Saving:
 
     read = end = change
 
-    async def open(self, *_: Any) -> tuple[asyncio.StreamReader, "Saving"]:
+    async def open(self, *_: Any) -> tuple[asyncio.StreamReader, Saving]:
         return asyncio.StreamReader(), self
 
     def exec_create(self, *_: Any, **__: Any) -> dict[str, str]:
@@ -91,7 +91,7 @@ class Cutting(Saving):
         self.ran += words[1]
         return {"Id": "e1"}
 
-    async def open(self, *_: Any) -> tuple[asyncio.StreamReader, "Saving"]:
+    async def open(self, *_: Any) -> tuple[asyncio.StreamReader, Saving]:
         reader = asyncio.StreamReader()
         reader.feed_eof()
         return reader, self

@@ -20,7 +20,7 @@ class Command:
         self.asked, self.answered = asyncio.Event(), asyncio.Event()
         self.has_ended = False
 
-    async def execute(self, *_: object, **__: object) -> "Command":
+    async def execute(self, *_: object, **__: object) -> Command:
         return self
 
     async def send(self, _: object) -> None:

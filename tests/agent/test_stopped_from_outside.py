@@ -69,7 +69,7 @@ class EngineWithEvents:
 
     async def open(
         self, _method: str, _path: str, query: Mapping[str, str], _body: object
-    ) -> tuple[asyncio.StreamReader, "EngineWithEvents"]:
+    ) -> tuple[asyncio.StreamReader, EngineWithEvents]:
         if int(query["since"]) > float(query["until"]):
             raise RuntimeFailure("`since` time cannot be after `until` time", status=400)
         reader = asyncio.StreamReader()

@@ -69,7 +69,7 @@ class Agents:
         pipe.end(lost(node))
 
 
-async def followed(agents: "Agents | Written", seconds: float) -> list[LogLine]:
+async def followed(agents: Agents | Written, seconds: float) -> list[LogLine]:
     lines: list[LogLine] = []
 
     async def write(line: LogLine) -> None:

@@ -1,7 +1,6 @@
 """A directory without sockets, and nodes that answer its challenges as proxies do."""
 
 from collections.abc import Callable
-from typing import TypeVar
 
 from controlplane.certificates.web import Outside, Web
 from orb.ids import Millis
@@ -9,10 +8,9 @@ from tests.certificates.fake_acme import PREFIX, FakeDirectory
 from tests.virtual_time import EPOCH_MS, LoopClock
 
 HOST = "shop.example.com"
-T = TypeVar("T")
 
 
-async def at_once(work: Callable[[], T]) -> T:
+async def at_once[T](work: Callable[[], T]) -> T:
     """Slow work without a thread: virtual time would run past it."""
     return work()
 

@@ -102,7 +102,7 @@ class FakeCluster:
     history: pb.HistoryReply = field(default_factory=pb.HistoryReply)
     exec_replies: list[pb.ExecOutput] = field(default_factory=list)
     exec_inputs: list[pb.ExecInput] = field(default_factory=list)
-    exec_break: "Refusal | None" = None
+    exec_break: Refusal | None = None
     """The error that ends a command after its replies."""
     images: dict[str, pb.ImageAnswer] = field(default_factory=dict)
     """What the nodes and registries know, by name."""
@@ -114,7 +114,7 @@ class FakeCluster:
     """What was pushed of an image."""
     breaks: int = 0
     """How often a push breaks off after a part."""
-    steps: deque[Callable[["FakeCluster"], None]] = field(default_factory=deque)
+    steps: deque[Callable[[FakeCluster], None]] = field(default_factory=deque)
     refusals: deque[Refusal] = field(default_factory=deque)
     calls: list[tuple[str, Message]] = field(default_factory=list)
     changes: tuple[str, ...] = ("web: new, 3 replicas of app:v1",)

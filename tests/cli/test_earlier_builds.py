@@ -160,7 +160,7 @@ asyncio.run(main())
 """
 
 
-def other_command(laptop: Laptop, image: str) -> tuple["subprocess.Popen[str]", str]:
+def other_command(laptop: Laptop, image: str) -> tuple[subprocess.Popen[str], str]:
     """A process that reserves the name until its input ends, and the first thing that it says."""
     words = [sys.executable, "-c", OTHER_COMMAND, laptop.engine.host, normal_name(image)]
     other = subprocess.Popen(words, stdin=subprocess.PIPE, stderr=subprocess.PIPE, text=True)

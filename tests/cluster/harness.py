@@ -13,7 +13,6 @@ import time
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
 from pathlib import Path
-from typing import TypeVar
 
 import grpc
 
@@ -30,7 +29,6 @@ from orb.v1 import control_pb2 as pb
 from tests.cluster.preloaded import Preloaded, nursery
 from tests.sharing import PORTS
 
-T = TypeVar("T")
 PAUSE_MAX_SECONDS = 1.0
 PATIENCE_SECONDS = 120.0
 """Only a test that fails waits so long: a busy machine needs more time, not another result."""
@@ -317,7 +315,7 @@ def a_cluster(
         cluster.close()
 
 
-async def patiently(
+async def patiently[T](
     ask: Callable[[], Awaitable[T]], seconds: float = PATIENCE_SECONDS, pause: float = 0.2
 ) -> T:
     """Ask until there is an answer that is true, passing over errors. The pauses grow."""

@@ -23,7 +23,7 @@ from orb.system_calls import pidfd_open
 class Preloaded:
     """A process that has been copied; as much of `subprocess.Popen` as clusters need."""
 
-    def __init__(self, nursery: "Nursery", pid: int) -> None:
+    def __init__(self, nursery: Nursery, pid: int) -> None:
         self._nursery = nursery
         self.pid = pid
         self.returncode: int | None = None

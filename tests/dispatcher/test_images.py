@@ -133,7 +133,7 @@ async def push(
     """As orbctl does; who has it then, and how much was sent. It breaks off after *stop_after*
     bytes, once they have *arrived*."""
 
-    async def blocks() -> AsyncGenerator[bytes, None]:
+    async def blocks() -> AsyncGenerator[bytes]:
         yield archive
 
     call = served.control().PushImage()

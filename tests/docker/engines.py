@@ -118,7 +118,7 @@ def _engine_in(folder: Path, space: str) -> Iterator[Engine]:
         _unmount(folder)
 
 
-def _answering(folder: Path, process: "subprocess.Popen[bytes]") -> Engine:
+def _answering(folder: Path, process: subprocess.Popen[bytes]) -> Engine:
     """The SDK forgets to close a socket that does not connect: so we try first."""
     deadline = time.monotonic() + START_SECONDS
     while not _listens(folder / "docker.sock"):

@@ -39,7 +39,7 @@ class Machine:
     boots: int = 0
     pid: int = 0
     """Of its first process; 0: it is off."""
-    _running: list["subprocess.Popen[str]"] = field(default_factory=list)
+    _running: list[subprocess.Popen[str]] = field(default_factory=list)
 
     @property
     def address(self) -> str:
@@ -79,7 +79,7 @@ class Machine:
         """What runs *words* there."""
         return ["nsenter", f"--target={self.pid}", "--all", "--wd=/", *words]
 
-    def attempt(self, *words: str) -> "subprocess.CompletedProcess[str]":
+    def attempt(self, *words: str) -> subprocess.CompletedProcess[str]:
         return subprocess.run(
             self.command(*words), text=True, capture_output=True, check=False, timeout=300
         )

@@ -27,7 +27,7 @@ SUBNETS = (f"172.29.{n}" for n in itertools.count(72))
 """One for each test: the engine sometimes cannot remove a network after many containers at once."""
 
 
-def docker(*words: str) -> "subprocess.CompletedProcess[str]":
+def docker(*words: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
         ["docker", *words], capture_output=True, text=True, check=False, timeout=SECONDS
     )

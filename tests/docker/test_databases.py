@@ -132,7 +132,7 @@ def images(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return archive
 
 
-Pauses = AsyncGenerator[None, None]
+Pauses = AsyncGenerator[None]
 
 
 async def galera(lab: Lab) -> Pauses:

@@ -87,7 +87,7 @@ def page(port: int) -> str:
     try:
         with urllib.request.urlopen(f"http://127.0.0.1:{port}/", timeout=5) as answer:
             return str(answer.read().decode())
-    except (OSError, urllib.error.URLError):
+    except OSError, urllib.error.URLError:
         return ""
 
 

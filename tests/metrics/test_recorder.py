@@ -4,7 +4,6 @@ import asyncio
 from collections.abc import AsyncGenerator, Callable
 from itertools import pairwise
 from pathlib import Path
-from typing import TypeVar
 
 import pytest
 
@@ -25,7 +24,6 @@ from orb.v1 import server_pb2 as pb
 from tests.factories import a_node, a_service, a_service_key, a_state_with, a_task
 from tests.virtual_time import EPOCH_MS, LoopClock, run
 
-T = TypeVar("T")
 MIB = 2**20
 NAMES = ("s1", "s2", "s3")
 
@@ -33,7 +31,7 @@ NAMES = ("s1", "s2", "s3")
 class AtOnce:
     """Does what a thread would do, without one."""
 
-    def submit(self, work: Callable[[], T], done: Callable[[T | Exception], None]) -> None:
+    def submit[T](self, work: Callable[[], T], done: Callable[[T | Exception], None]) -> None:
         try:
             done(work())
         except Exception as error:  # noqa: BLE001 - as the thread does
@@ -63,7 +61,7 @@ class Cluster:
 
     async def ask(
         self, address: str, request: pb.CopyMetricsRequest
-    ) -> AsyncGenerator[pb.MetricsMoment, None]:
+    ) -> AsyncGenerator[pb.MetricsMoment]:
         if address in {*self.silent, *self.unreachable}:
             raise Unavailable(f"{address} does not answer")
         store = self.servers[address].store

@@ -32,7 +32,7 @@ def an_archive(links: dict[str, str] | None = None) -> bytes:
 
 
 def without(whole: bytes, held: int, folder: Path) -> bytes:
-    async def blocks() -> AsyncGenerator[bytes, None]:
+    async def blocks() -> AsyncGenerator[bytes]:
         for at in range(0, len(whole), 999):
             yield whole[at : at + 999]
 
@@ -82,7 +82,7 @@ def test_what_is_sent_and_goes_on_is_the_shorter_archive(tmp_path: Path) -> None
     whole = an_archive()
     shorter = without(whole, 2, tmp_path)
 
-    async def blocks() -> AsyncGenerator[bytes, None]:
+    async def blocks() -> AsyncGenerator[bytes]:
         yield whole
 
     async def sent(wish: pb.ImageWish) -> tuple[int, bytes]:

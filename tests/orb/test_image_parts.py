@@ -14,7 +14,7 @@ ARCHIVE = bytes(range(256)) * (CHUNK_BYTES // 100)
 def sent(wish: pb.ImageWish, block: int = 70_000) -> tuple[int, bytes, int]:
     """Where the parts begin, what is in them, and what the end says."""
 
-    async def archive() -> AsyncGenerator[bytes, None]:
+    async def archive() -> AsyncGenerator[bytes]:
         for at in range(0, len(ARCHIVE), block):
             yield ARCHIVE[at : at + block]
 

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 from random import Random
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from controlplane.state.choices import ChooseReplicas
 from controlplane.state.commands import (
@@ -66,7 +66,6 @@ from tests.factories import (
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
-T = TypeVar("T")
 NODES = tuple(NodeName(name) for name in ("n1", "n2", "n3"))
 
 
@@ -270,5 +269,5 @@ def _rollout(rng: Random, state: State, app: AppKey, service: Service | None) ->
     return rng.choice(commands)
 
 
-def _any(rng: Random, table: "Mapping[T, object]", otherwise: T) -> T:
+def _any[T](rng: Random, table: Mapping[T, object], otherwise: T) -> T:
     return rng.choice(list(table)) if table else otherwise

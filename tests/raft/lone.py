@@ -2,7 +2,7 @@
 
 import random
 from collections.abc import Callable, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from pysyncobj import SyncObj, SyncObjConf, replicated
 from pysyncobj.node import Node
@@ -16,8 +16,6 @@ from controlplane.raft.storage import Storage
 from controlplane.raft.syncobj import HardenedSyncObj
 from tests.raft.ledger import Ledger, Machine
 from tests.raft.simdisk import SimDisk
-
-T = TypeVar("T")
 
 
 class Lone:
@@ -46,7 +44,7 @@ class Lone:
         storage = Storage(self.disk, 65536, lambda: b"saltsalt")
         self.server = HardenedSyncObj("s1", config, self.machine, storage, RaftSettings(), around)
 
-    def submit(self, work: Callable[[], T], done: Callable[[T | Exception], None]) -> None:
+    def submit[T](self, work: Callable[[], T], done: Callable[[T | Exception], None]) -> None:
         """Keep disk work until `write`."""
 
         def job() -> None:

@@ -54,7 +54,7 @@ class Run:
             entry = f"w{number}-{count}"
             try:
                 answer = await server.ask(do="propose", entry=entry)
-            except (OSError, TimeoutError, ValueError):
+            except OSError, TimeoutError, ValueError:
                 self.history.counts["unknown: no answer"] += 1
                 target = None
                 await asyncio.sleep(0.02)
@@ -184,7 +184,7 @@ class Run:
                     assert "error" not in await server.ask(do="read")
                 dumps = [(await server.ask(do="dump"))["rows"] for server in servers]
                 assert all(dump == dumps[0] for dump in dumps), "states differ"
-            except (AssertionError, OSError, TimeoutError):
+            except AssertionError, OSError, TimeoutError:
                 if time.monotonic() > deadline:
                     raise
                 await asyncio.sleep(0.2)

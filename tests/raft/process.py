@@ -146,7 +146,7 @@ class Register:
 class Control:
     """Answers the test's questions."""
 
-    def __init__(self, log: ClusterLog, machine: "Subject") -> None:
+    def __init__(self, log: ClusterLog, machine: Subject) -> None:
         self.log = log
         self.machine = machine
         self.blocked: set[str] = set()
@@ -297,7 +297,7 @@ async def main() -> None:
     await run(chosen, machine, Control)
 
 
-async def run(chosen: argparse.Namespace, machine: Subject, kind: "type[Control]") -> None:
+async def run(chosen: argparse.Namespace, machine: Subject, kind: type[Control]) -> None:
     """Be a server until killed."""
     peers = {
         ServerName(name): address

@@ -3,9 +3,7 @@
 import errno
 import random
 from collections.abc import Callable
-from typing import TypeVar
 
-T = TypeVar("T")
 SECTOR = 512
 
 
@@ -173,7 +171,7 @@ class SimWorker:
         self._jobs: list[Callable[[], None]] = []
         self._due: Callable[[], None] | None = None
 
-    def submit(self, work: Callable[[], T], done: Callable[[T | Exception], None]) -> None:
+    def submit[T](self, work: Callable[[], T], done: Callable[[T | Exception], None]) -> None:
         def job() -> None:
             result: T | Exception
             try:
@@ -201,7 +199,7 @@ class SimWorker:
         self._due = do
         self._at(delay, do)
 
-    def _finished(self, done: Callable[[T | Exception], None], result: T | Exception) -> None:
+    def _finished[T](self, done: Callable[[T | Exception], None], result: T | Exception) -> None:
         done(result)
         self._due = None
         if self._jobs:

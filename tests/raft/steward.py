@@ -144,7 +144,7 @@ class Steward:
     async def _ask(self, leader: Server, verb: str, server: Server) -> None:
         try:
             answer = await leader.ask(do=verb, name=server.name, address=server.address)
-        except (OSError, TimeoutError, ValueError):
+        except OSError, TimeoutError, ValueError:
             self.counts["members: no answer"] += 1
             return
         if "error" in answer:

@@ -2,7 +2,6 @@
 
 from collections.abc import Callable, Iterator
 from dataclasses import replace
-from typing import TypeVar
 from unittest.mock import patch
 
 import pytest
@@ -13,8 +12,6 @@ from tests.raft.lone import Lone
 from tests.raft.simdisk import PowerCut
 from tests.raft.test_founding import write
 from tests.raft.world import World
-
-T = TypeVar("T")
 
 SECRET, OTHER = b"\x00hunter2", b"\x00later"
 
@@ -116,7 +113,7 @@ class Slow:
     def __init__(self) -> None:
         self.jobs = 0
 
-    def submit(self, work: Callable[[], T], done: Callable[[T | Exception], None]) -> None:
+    def submit[T](self, work: Callable[[], T], done: Callable[[T | Exception], None]) -> None:
         del work, done
         self.jobs += 1
 

@@ -33,7 +33,7 @@ class Host:
     settings = SMALL
     new_machine = Machine
 
-    def __init__(self, world: "World", name: str, bootstrap: Configuration) -> None:
+    def __init__(self, world: World, name: str, bootstrap: Configuration) -> None:
         self.world = world
         self.name = name
         self.bootstrap = bootstrap

@@ -73,7 +73,7 @@ class Fleet:
     wrong: list[str] = field(default_factory=list)
     """The starts without the newest data, though its node was there."""
 
-    def play(self, steps: list[str]) -> "Fleet":
+    def play(self, steps: list[str]) -> Fleet:
         self.toy.behaviour = self._run
         for step in steps:
             verb, *words = step.split()

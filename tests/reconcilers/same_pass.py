@@ -110,7 +110,7 @@ class Cluster(Real):
 
     seed: int = 0
 
-    def copy(self) -> "Cluster":
+    def copy(self) -> Cluster:
         return pickle.loads(pickle.dumps(self))  # noqa: S301 - its own data
 
     def one_pass(self, order: Sequence[Reconciler] = ()) -> bool:

@@ -36,7 +36,7 @@ def pair(
 class Renaming(Scaled):
     """Sidecars need 3 s to become ready; those named `stuck` or `crashes` never do."""
 
-    def serve(self, service: ServiceSpec, *sidecars: ServiceSpec) -> "Renaming":
+    def serve(self, service: ServiceSpec, *sidecars: ServiceSpec) -> Renaming:
         self.start(*sidecars, service=service)
         self.routes = Routes(self.state)
         return self

@@ -55,7 +55,7 @@ def owner(image: str = "vpn:v1", rollout: RolloutSpec | None = None) -> ServiceS
 class Scaled(Canary):
     """A service that autoscales; its sidecar needs 3 s to become ready."""
 
-    def start(self, *sidecars: ServiceSpec, service: ServiceSpec | None = None) -> "Scaled":
+    def start(self, *sidecars: ServiceSpec, service: ServiceSpec | None = None) -> Scaled:
         self.broken, self.routed_at = set(), 0
         self.needs_side = self.side_is_stuck = False
         self.behaviour, self.stops_slowly = self.behave, True

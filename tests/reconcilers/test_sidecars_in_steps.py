@@ -39,7 +39,7 @@ class Canary(Real):
 
     route: Route | None = None
 
-    def begin(self, side: ServiceSpec, replicas: int = 3, mode: Mode = Mode.REPLICATED) -> "Canary":
+    def begin(self, side: ServiceSpec, replicas: int = 3, mode: Mode = Mode.REPLICATED) -> Canary:
         self.side = replace(side, replicas=replicas, mode=mode)
         self.broken: set[int] = set()
         self.needs_side = self.side_is_stuck = False

@@ -42,7 +42,7 @@ def test_a_replica_without_other_data_shares_a_volume_with_another_one_of_its_se
     cluster, counts = Real(), (2, 3, 3)
     for volumes, seconds in ((("x", "y", ""), 10), (("xy", "y", "y"), 0), (("x", "", "y"), 90)):
         specs = services(dict(zip("abd", volumes, strict=True)))
-        cluster.apply_app(*map(scaled, specs, counts))
+        cluster.apply_app(*map(scaled, specs, counts, strict=False))
         cluster.run(seconds)
     assert cluster.release()[1] is ReleaseStatus.DONE
     assert cluster.where("d/3") == cluster.where("d/1")

@@ -33,7 +33,7 @@ class Paused:
     crashes_after_ms: int | None = None
     crashed: set[TaskId] = field(default_factory=set)
 
-    def release(self, replicas: int = 1) -> "Paused":
+    def release(self, replicas: int = 1) -> Paused:
         self.toy.behaviour = self.report
         for image, seconds in (("db:v1", 20), ("db:v2", 200)):
             second = replace(database("second", image), replicas=replicas)

@@ -24,7 +24,7 @@ class Replaced(Canary):
 
     def at_second_step(
         self, side: ServiceSpec = SIDE, *, stops_first: bool = False, has_data: bool = False
-    ) -> "Replaced":
+    ) -> Replaced:
         self.order = UpdateOrder.STOP_FIRST if stops_first else vpn().update.order
         self.has_data = has_data
         self.begin(side, replicas=4)

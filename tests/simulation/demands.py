@@ -45,7 +45,7 @@ class Scene:
     """The load of the service, and the measurements that the leader gets."""
 
     world: World
-    leading: "Measuring"
+    leading: Measuring
     clients: Clients
     is_mute: bool = False
     """Whether measurements are missing."""

@@ -55,7 +55,7 @@ class Container:
     epoch: int = 0
     """Counts the steps: a step that was planned before the last change is dropped."""
 
-    def blocks(self, younger: Assignment, others: Iterable["Container"]) -> bool:
+    def blocks(self, younger: Assignment, others: Iterable[Container]) -> bool:
         """Whether it must end before that task starts."""
         beside = [
             one.assignment.spec
@@ -71,7 +71,7 @@ class Container:
         """End its process with an exit code."""
         self.running, self.exit_code, self.finished_at = False, code, now
 
-    def lacks_sidecar(self, others: Iterable["Container"]) -> bool:
+    def lacks_sidecar(self, others: Iterable[Container]) -> bool:
         """Whether only a container that joins it can serve its port, and none runs."""
         return self.assignment.spec.container.image.startswith(HOLLOW) and not any(
             other.running and self.assignment.task in other.assignment.beside.values()

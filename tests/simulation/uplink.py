@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 class Uplink(Protocol):
     """The messages from an agent to the servers; those of an old session are ignored."""
 
-    def hello(self, agent: "Agent", reports: Sequence[Report]) -> int:
+    def hello(self, agent: Agent, reports: Sequence[Report]) -> int:
         """Start a session; return its number, or 0 if there is no leader."""
         ...
 

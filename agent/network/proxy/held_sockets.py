@@ -109,7 +109,7 @@ def _taken(folder: Path) -> list[socket.socket]:
     found: list[socket.socket] = []
     try:
         _receive(folder, found)
-    except (OSError, struct.error):
+    except OSError, struct.error:
         _close(found)
     _close(one for one in found if one.family == socket.AF_UNIX)
     return [one for one in found if one.fileno() >= 0]

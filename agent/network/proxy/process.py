@@ -165,7 +165,7 @@ class HaproxyProcess:
             write(self.folder / PID_FILE, str(self._child.pid))
         return await self._until_started(self._child)
 
-    async def _until_started(self, child: "subprocess.Popen[bytes]") -> Processes:
+    async def _until_started(self, child: subprocess.Popen[bytes]) -> Processes:
         try:
             async with asyncio.timeout(START_SECONDS):
                 while True:

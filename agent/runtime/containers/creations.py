@@ -50,7 +50,7 @@ class _Creation:
     empty: Folders = field(default_factory=dict)
     """Those that were empty before, and that no other task has until this creation is over."""
 
-    def delays(self, other: "_Creation") -> bool:
+    def delays(self, other: _Creation) -> bool:
         """Whether the other must wait. It never waits for a file server that it does not use."""
         return bool(self.fills & other.uses) and self.may_hang_on <= other.uses
 

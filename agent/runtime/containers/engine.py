@@ -11,7 +11,7 @@ import re
 from collections.abc import AsyncIterator, Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from typing import Final, ParamSpec, TypeVar
+from typing import Final
 from urllib.parse import urlencode, urlsplit
 
 import docker
@@ -56,8 +56,6 @@ _BROKEN: Final = (
 )
 """Errors that the SDK raises if an engine ends while it answers."""
 
-_P = ParamSpec("_P")
-_T = TypeVar("_T")
 
 _STREAM_NAMES: Final = {0: "stdout", 1: "stdout", 2: "stderr"}
 _NOT_STARTED: Final = re.compile(
@@ -152,34 +150,34 @@ class Engine:
             self._pulls[seconds] = _first(self._pulls.get(seconds), made)
         return self._pulls[seconds]
 
-    async def change(self, call: Callable[_P, _T], *args: _P.args, **kwargs: _P.kwargs) -> _T:
+    async def change[**P, T](self, call: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
         """Run an SDK call that changes something. Raises RuntimeFailure; passes on NotFound."""
         return await self._in(self._changes, call, *args, **kwargs)
 
-    async def mount(self, call: Callable[_P, _T], *args: _P.args, **kwargs: _P.kwargs) -> _T:
+    async def mount[**P, T](self, call: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
         """Run an SDK call that may wait for a file server, to mount a volume, without delaying
         other calls. Raises RuntimeFailure; passes on NotFound."""
         return await self._in(self._mounts, call, *args, **kwargs)
 
-    async def remove(self, call: Callable[_P, _T], *args: _P.args, **kwargs: _P.kwargs) -> _T:
+    async def remove[**P, T](self, call: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
         """Like `mount`, to remove a container; it does not wait behind the mounts of others."""
         return await self._in(self._removals, call, *args, **kwargs)
 
-    async def read(self, call: Callable[_P, _T], *args: _P.args, **kwargs: _P.kwargs) -> _T:
+    async def read[**P, T](self, call: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
         """Run a cheap SDK call, such as a read. Raises RuntimeFailure; passes on NotFound."""
         return await self._in(self._reads, call, *args, **kwargs)
 
-    async def end(self, call: Callable[_P, _T], *args: _P.args, **kwargs: _P.kwargs) -> _T:
+    async def end[**P, T](self, call: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
         """Run an SDK call that waits for the end of a container, without delaying other calls.
         Raises RuntimeFailure; passes on NotFound."""
         return await self._in(self._kills, call, *args, **kwargs)
 
-    async def pull(self, call: Callable[_P, _T], *args: _P.args, **kwargs: _P.kwargs) -> _T:
+    async def pull[**P, T](self, call: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
         """Run an SDK call that waits for a registry, without delaying other calls. Raises
         RuntimeFailure; passes on NotFound."""
         return await self._in(self._registry, call, *args, **kwargs)
 
-    async def look_up(self, call: Callable[[], _T]) -> _T:
+    async def look_up[T](self, call: Callable[[], T]) -> T:
         """Like `pull`, for a question to a registry. It does not wait behind pulls: without an
         answer in time, a release takes the nodes' copy of the image, which may be older."""
         return await self._in(self._lookups, call)
@@ -255,13 +253,13 @@ class Engine:
     def _client(self, timeout: int) -> docker.APIClient:
         return DirectClient(base_url=self.host, version="auto", timeout=timeout, max_pool_size=32)
 
-    async def _in(
+    async def _in[**P, T](
         self,
         pool: ThreadPoolExecutor | ShortCalls,
-        call: Callable[_P, _T],
-        *args: _P.args,
-        **kwargs: _P.kwargs,
-    ) -> _T:
+        call: Callable[P, T],
+        *args: P.args,
+        **kwargs: P.kwargs,
+    ) -> T:
         loop, work = asyncio.get_running_loop(), partial(call, *args, **kwargs)
         try:
             return await (
@@ -330,7 +328,7 @@ async def frames(
             yield _STREAM_NAMES[head[0]], await reader.readexactly(size)
         while data := await reader.read(HEADER_BYTES_MAX):
             yield "stdout", data
-    except (asyncio.IncompleteReadError, ConnectionError):
+    except asyncio.IncompleteReadError, ConnectionError:
         return
 
 
@@ -378,7 +376,7 @@ def _refusal(body: bytes, status: int) -> str:
     text = body.partition(b"\r\n\r\n")[2] or body
     try:
         return str(json.loads(text)["message"])
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return f"the Docker Engine refused with status {status}"
 
 

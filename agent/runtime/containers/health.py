@@ -4,7 +4,7 @@ paused container or a full disk of the machine says nothing about its health."""
 import asyncio
 import re
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from agent.runtime.base import RuntimeFailure, without_room
 from agent.runtime.connections import is_heard, judged
@@ -40,8 +40,6 @@ start. The last cause is all that it knows if runc could not write its own log e
 _DAMAGED_LOG: Final = "unable to retrieve OCI runtime error (invalid character"
 """A full disk has cut a line of that log, and runc has written more since. For the life of the
 container, this replaces every cause, also a missing program or a lack of memory."""
-
-_T = TypeVar("_T")
 
 
 class Checks:
@@ -171,7 +169,7 @@ async def _started(engine: Engine, container: str, command: Sequence[str]) -> Co
         raise RuntimeFailure(str(failure), temporary=True) from failure
 
 
-async def of_engine(question: Awaitable[_T]) -> _T:
+async def of_engine[T](question: Awaitable[T]) -> T:
     """Call the engine about a container; if it fails, the state of the task is unknown.
 
     Raises RuntimeFailure(temporary=True).

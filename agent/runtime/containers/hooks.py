@@ -8,7 +8,7 @@ each have the grace period: commands often wait until no more requests arrive.
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import docker.errors
 import msgspec
@@ -38,7 +38,6 @@ TOLD_CHARACTERS_MAX: Final = 150
 REPEAT_SECONDS: Final = (1, 2, 4)
 """The pauses before further attempts if the engine has not answered. Then the step has failed."""
 
-_T = TypeVar("_T")
 _HOOKS: Final = msgspec.json.Decoder(tuple[Hook, ...])
 log = Logger("docker")
 
@@ -172,7 +171,7 @@ def _log_failure(hook: Hook, code: int, why: str) -> None:
     log.warning("a `pre_stop` command has failed", command=hook.command[0], code=code, why=why)
 
 
-async def _repeated(step: Callable[[], Awaitable[_T]]) -> _T:
+async def _repeated[T](step: Callable[[], Awaitable[T]]) -> T:
     """The result of a step, which is tried a few times if the engine does not answer."""
     for pause in REPEAT_SECONDS:
         try:

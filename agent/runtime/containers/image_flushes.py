@@ -32,7 +32,7 @@ class ImageFlushes:
         try:
             async with asyncio.timeout(ASK_SECONDS_MAX):
                 folder, _ = await self._folders()
-        except (TimeoutError, RuntimeFailure):
+        except TimeoutError, RuntimeFailure:
             log.debug(NOT_FLUSHED, why="the engine does not name its folder")
             return
         if not self._waiting.acquire(blocking=False):

@@ -198,7 +198,7 @@ class Images:
         found = await asyncio.gather(*(self._inspect(str(each["Id"])) for each in known))
         return max((_common(layers, _layers(each)) for each in found if each), default=0)
 
-    async def save(self, identity: str) -> AsyncGenerator[bytes, None]:
+    async def save(self, identity: str) -> AsyncGenerator[bytes]:
         """The archive of the image: the same bytes each time. Raises RuntimeFailure."""
         reader, writer = await self._engine.open(
             "GET", "/images/get", {"names": identity}, None, ARCHIVE_SECONDS_MAX

@@ -57,7 +57,7 @@ async def _if_running(
             inspected = await engine.read(api.inspect_container, listed["Id"])
     except docker.errors.NotFound:
         return None
-    except (RuntimeFailure, TimeoutError):
+    except RuntimeFailure, TimeoutError:
         return listed if runs else None
     if not inspected["State"]["Running"]:
         return None

@@ -87,7 +87,7 @@ class Logins:
         if encoded := entry.get("auth"):
             try:
                 found["username"], found["password"] = b64decode(encoded).decode().split(":", 1)
-            except (ValueError, TypeError):
+            except ValueError, TypeError:
                 log.warning("a login in ~/.docker/config.json is damaged: renew it", registry=host)
                 return _mapping(self._auths.get(host))
         return {**found, "serveraddress": host} if found else {}
@@ -108,7 +108,7 @@ def _from_helper(program: str, server: str, timeout_s: float) -> dict[str, str]:
     try:
         found = _first_object(output)
         user, secret = found["username"], found["secret"]
-    except (ValueError, KeyError):  # the output is not quoted: it may be a password
+    except ValueError, KeyError:  # the output is not quoted: it may be a password
         raise _failure("it does not print a login as JSON") from None
     if user == docker.auth.TOKEN_USERNAME:
         return {"serveraddress": server, "identitytoken": secret}

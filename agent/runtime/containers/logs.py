@@ -158,7 +158,7 @@ async def log_lines(
     tail: int | None,
     since: Millis | None,
     follow: bool,
-) -> AsyncGenerator[OutputLine, None]:
+) -> AsyncGenerator[OutputLine]:
     """The lines of a container, oldest first; with *follow* until it ends. Raises
     RuntimeFailure, without *follow* also if the engine stops early, which looks like the end."""
     output = _Output(engine, container, tty=tty)
@@ -226,9 +226,7 @@ class _Output:
                 number += 1
         return 0
 
-    async def lines(
-        self, joined: _Joined, start: _Start, *, follow: bool
-    ) -> AsyncGenerator[_Line, None]:
+    async def lines(self, joined: _Joined, start: _Start, *, follow: bool) -> AsyncGenerator[_Line]:
         """The lines from that position on."""
         query = {"stdout": "1", "stderr": "1", "timestamps": "1", "follow": str(int(follow))}
         query["tail"] = "all" if start.pieces is None else str(start.pieces)

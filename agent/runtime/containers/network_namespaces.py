@@ -6,14 +6,12 @@ import os
 import threading
 from collections.abc import Callable
 from functools import partial
-from typing import BinaryIO, Final, TypeVar
+from typing import BinaryIO, Final
 
 _CLONE_NEWNET: Final = 0x40000000
 
-Result = TypeVar("Result")
 
-
-def within(pid: int, container: str, call: Callable[[], Result]) -> Result:
+def within[Result](pid: int, container: str, call: Callable[[], Result]) -> Result:
     """Return the result of *call* in the network namespace of the container whose first process is
     *pid*. Raises OSError, also if *pid* is not a process of it, because the engine has its own PID
     namespace."""

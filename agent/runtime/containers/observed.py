@@ -333,7 +333,7 @@ async def was_paused(engine: Engine, container: str, since: Millis) -> bool:
             "filters": json.dumps({"container": [container], "event": ["unpause"]}),
         }
         return bool(await _read_events(engine, query))
-    except (docker.errors.NotFound, TimeoutError):
+    except docker.errors.NotFound, TimeoutError:
         return False
     except RuntimeFailure as failure:
         if failure.temporary:

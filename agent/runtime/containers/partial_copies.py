@@ -143,7 +143,7 @@ async def _has_files(folder: Path) -> bool | None:
     """None: unknown, as for an agent that does not see the folders of the engine."""
     try:
         return await look_at(folder, _has_entry, folder)
-    except (NoAnswer, OSError, ValueError):
+    except NoAnswer, OSError, ValueError:
         return None
 
 

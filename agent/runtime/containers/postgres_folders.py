@@ -176,7 +176,7 @@ class PostgresFolders:
                 try:
                     if not await self._files.result((path, other), compare):
                         return False
-                except (TimeoutError, OSError):
+                except TimeoutError, OSError:
                     return False
         return True
 

@@ -71,7 +71,7 @@ class Pulls:
                         image, stream=True, decode=True, platform=platform or None, auth_config=auth
                     )
                 return first_error(steps, limit_s)
-            except (requests.ReadTimeout, urllib3.exceptions.ReadTimeoutError):
+            except requests.ReadTimeout, urllib3.exceptions.ReadTimeoutError:
                 return None
 
         try:

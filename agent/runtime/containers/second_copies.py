@@ -84,7 +84,7 @@ class SecondCopies:
         api = await self._engine.connect()
         try:
             inspected = await self._engine.read(api.inspect_container, identity)
-        except (RuntimeFailure, docker.errors.NotFound):
+        except RuntimeFailure, docker.errors.NotFound:
             return STOP_GRACE_MS, math.inf
         age_ms = SystemClock().now() - (millis_of(inspected["State"]["StartedAt"]) or 0)
         again_s = STARTING_SECONDS if abs(age_ms) < STARTING_SECONDS * 1_000 else math.inf

@@ -7,15 +7,13 @@ file server is away. Calls about those must not keep the agent from all other co
 import asyncio
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import Final, TypeVar
+from typing import Final
 
 STUCK_SECONDS: Final = 2.0
 """If no call could begin for this long, the running ones hang and make room for others. An engine
 that is only busy ends some call in that time, and so does not get more at once."""
 THREADS_MAX: Final = 256
 """The limit for all calls, including those that hang; further ones wait."""
-
-_T = TypeVar("_T")
 
 
 class ShortCalls:
@@ -27,7 +25,7 @@ class ShortCalls:
         self._counted: set[object] = set()
         self._timer: asyncio.TimerHandle | None = None
 
-    async def run(self, work: Callable[[], _T]) -> _T:
+    async def run[T](self, work: Callable[[], T]) -> T:
         """Return or raise what *work* does."""
         loop, call = asyncio.get_running_loop(), object()
         await self._room.acquire()

@@ -71,7 +71,7 @@ class Command:
         tty: bool,
         stdin: bool,
         hook: Hook | None = None,
-    ) -> "Command":
+    ) -> Command:
         """Run *command* in *container*, with the settings of *hook*. Raises RuntimeFailure."""
         api = await engine.connect()
         try:
@@ -208,8 +208,8 @@ class Relayed(Command):
     on within 2 s after the end of a command, so the rest is read at once then."""
 
     _IS_PATIENT = True
-    _reading: "asyncio.Future[None] | None" = None
-    _guarding: "asyncio.Future[None] | None" = None
+    _reading: asyncio.Future[None] | None = None
+    _guarding: asyncio.Future[None] | None = None
     """Begins with the first input, unless that comes from a terminal."""
     _switch: cut_input.DeadMansSwitch | None = None
     _stalls: Stalls | None = None

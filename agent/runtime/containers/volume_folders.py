@@ -5,7 +5,7 @@ from collections.abc import Callable, Collection
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, TypeVar, TypeVarTuple, cast
+from typing import Any, Final, cast
 
 from agent.runtime.base import RuntimeFailure, not_written
 from agent.runtime.lookups import Lookups
@@ -14,20 +14,17 @@ from orb.durable_files import sync
 
 _LOOKUPS: Final[Lookups[Any]] = Lookups()
 
-_T = TypeVar("_T")
-_Given = TypeVarTuple("_Given")
-
 
 class NoAnswer(RuntimeFailure):
     """A folder does not answer, so it counts neither as missing nor as empty."""
 
 
-async def look_at(place: Path | str, work: Callable[[*_Given], _T], *given: *_Given) -> _T:
+async def look_at[T, *Given](place: Path | str, work: Callable[[*Given], T], *given: *Given) -> T:
     """Return or raise what *work* does, which touches *place*. Raises NoAnswer."""
     key = (work, repr(given))
     if not _LOOKUPS.is_overdue(key):  # a task has no message while it tries again
         with suppress(TimeoutError):
-            return cast("_T", await _LOOKUPS.result(key, partial(work, *given)))
+            return cast("T", await _LOOKUPS.result(key, partial(work, *given)))
     raise NoAnswer(f"{place} does not answer: check its file server or disk", temporary=True)
 
 

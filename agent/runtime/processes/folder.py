@@ -8,7 +8,7 @@ import signal
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from pathlib import Path
-from typing import IO, Final, TypeVar
+from typing import IO, Final
 
 import msgspec
 
@@ -20,8 +20,6 @@ from agent.runtime.processes.supervisor import boot, start_time
 from orb.errors import Conflict
 from orb.ids import Millis, TaskId
 from orb.system_calls import pidfd_open, pidfd_send_signal
-
-T = TypeVar("T")
 
 READ_LINES_MAX: Final = 2_000
 """Lines that are read in one call, outside the event loop."""
@@ -289,7 +287,7 @@ def _environment(pid: str) -> bytes:
         return b""
 
 
-def _read(path: Path, kind: type[T]) -> T | None:
+def _read[T](path: Path, kind: type[T]) -> T | None:
     """Read a file that may not exist yet, or be incomplete because the supervisor died.
 
     Raises RuntimeFailure(temporary=True) if the agent can open no file at all.
@@ -325,14 +323,14 @@ async def read_lines(
         reader.close()
 
 
-def _last(reader: "_Reader", tail: int, since: Millis | None) -> list[OutputLine]:
+def _last(reader: _Reader, tail: int, since: Millis | None) -> list[OutputLine]:
     if reader.begin_near_end() and len(last := _last_of_rest(reader, tail, since)) == tail:
         return last
     reader.rewind()
     return _last_of_rest(reader, tail, since)
 
 
-def _last_of_rest(reader: "_Reader", tail: int, since: Millis | None) -> list[OutputLine]:
+def _last_of_rest(reader: _Reader, tail: int, since: Millis | None) -> list[OutputLine]:
     last: deque[OutputLine] = deque(maxlen=tail)
     while lines := reader.read():
         last.extend(line for line in lines if since is None or line.at >= since)

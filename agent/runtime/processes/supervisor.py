@@ -305,7 +305,7 @@ def send(group: int, number: int) -> None:
     """Signal a process group, or one process if the number is negative; no error if it is gone."""
     try:
         os.kill(-group, number)
-    except (ProcessLookupError, PermissionError):
+    except ProcessLookupError, PermissionError:
         pass
 
 
@@ -333,7 +333,7 @@ def stat(pid: int) -> list[str]:
     try:
         with open(f"/proc/{pid}/stat", encoding="utf-8", errors="replace") as file:
             return file.read().rpartition(")")[2].split()
-    except (FileNotFoundError, ProcessLookupError, PermissionError):  # others do not mean its end
+    except FileNotFoundError, ProcessLookupError, PermissionError:  # others do not mean its end
         return []
 
 
@@ -350,7 +350,7 @@ def oom_kills(group: str) -> int:
             with open(f"{group}/{name}", encoding="ascii") as file:
                 words = file.read().split()
             return int(words[words.index("oom_kill") + 1])
-        except (OSError, ValueError, IndexError):
+        except OSError, ValueError, IndexError:
             continue
     return 0
 

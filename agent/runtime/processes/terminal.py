@@ -44,7 +44,7 @@ class _Pipes(asyncio.subprocess.SubprocessStreamProtocol):
 
 async def run_piped(
     command: Sequence[str], *, stdin: bool, environment: Mapping[str, str] | None = None
-) -> "PipedCommand":
+) -> PipedCommand:
     """Run *command* with pipes. Raises RuntimeFailure."""
     loop = asyncio.get_running_loop()
     try:  # `create_subprocess_exec` would hide the transport, which alone can close the pipes
@@ -66,7 +66,7 @@ async def run_piped(
 
 async def run_in_terminal(
     command: Sequence[str], environment: Mapping[str, str] | None = None
-) -> "TerminalCommand":
+) -> TerminalCommand:
     """Run *command* in a new terminal. Raises RuntimeFailure."""
     master, slave = os.openpty()
     try:

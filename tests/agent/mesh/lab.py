@@ -53,10 +53,10 @@ class Machine:
     pid: int
     number: int
     folder: Path
-    agents: list["subprocess.Popen[str]"] = field(default_factory=list)
+    agents: list[subprocess.Popen[str]] = field(default_factory=list)
     _gateways: dict[str, str] = field(default_factory=dict)
     """By their bridges."""
-    _askers: dict[str, "subprocess.Popen[str]"] = field(default_factory=dict)
+    _askers: dict[str, subprocess.Popen[str]] = field(default_factory=dict)
     """What asks from a container, or from the machine itself: to start Python costs far more than a
     question."""
 
@@ -73,13 +73,13 @@ class Machine:
 
     def attempt(
         self, *words: str, container: str = "", text: str = ""
-    ) -> "subprocess.CompletedProcess[str]":
+    ) -> subprocess.CompletedProcess[str]:
         command = self.command(*words, container=container)
         return subprocess.run(
             command, input=text, text=True, capture_output=True, check=False, timeout=SECONDS
         )
 
-    def start(self, *words: str, container: str = "") -> "subprocess.Popen[str]":
+    def start(self, *words: str, container: str = "") -> subprocess.Popen[str]:
         """Run a program until the machine ends."""
         process = subprocess.Popen(
             self.command(*words, container=container),
@@ -230,7 +230,7 @@ def _machine(number: int, folder: Path) -> Iterator[Machine]:
                     pipe.close()
 
 
-def child_of(process: "subprocess.Popen[str]") -> int:
+def child_of(process: subprocess.Popen[str]) -> int:
     """What `unshare` or `nsenter` has started."""
     children = Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text()
     return int(children.split()[0])

@@ -58,7 +58,7 @@ class Door:
             routes.append(a_route(f"other{number}", place=3 + number, listens=published))
         return layout_of(a_table(*routes), Machine(addresses=(HERE,)))
 
-    def ask(self, *ports: int) -> list["asyncio.Future[str]"]:
+    def ask(self, *ports: int) -> list[asyncio.Future[str]]:
         return [
             asyncio.ensure_future(said_by(port, method))
             for port in ports
