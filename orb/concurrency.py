@@ -14,7 +14,7 @@ async def run_until_set(event: asyncio.Event, work: Work) -> bool:
     """Run *work*, but cancel it when *event* is set. Returns whether it completed."""
     doing, waiting = asyncio.ensure_future(work), asyncio.ensure_future(event.wait())
     try:
-        await asyncio.wait({doing, waiting}, return_when=asyncio.FIRST_COMPLETED)
+        await _wait({doing, waiting}, return_when=asyncio.FIRST_COMPLETED)
     finally:
         await _cancel((doing, waiting))
     if doing.cancelled():
@@ -27,7 +27,7 @@ async def run_until_first_ends(*works: Work) -> None:
     """Run all *works* until the first one ends or fails, then cancel the others."""
     doing = [asyncio.ensure_future(work) for work in works]
     try:
-        await asyncio.wait(doing, return_when=asyncio.FIRST_COMPLETED)
+        await _wait(doing, return_when=asyncio.FIRST_COMPLETED)
     finally:
         await _cancel(doing)
     _raise_first(doing)
@@ -50,7 +50,7 @@ async def run_all(*works: Work) -> None:
         return
     doing = [asyncio.ensure_future(work) for work in works]
     try:
-        await asyncio.wait(doing, return_when=asyncio.FIRST_EXCEPTION)
+        await _wait(doing, return_when=asyncio.FIRST_EXCEPTION)
     finally:
         await _cancel(doing)
     _raise_first(doing)
@@ -63,9 +63,9 @@ async def run_until_received(
     time; None: as long as it takes."""
     doing, listening = asyncio.ensure_future(sending), asyncio.ensure_future(receiving)
     try:
-        await asyncio.wait({doing, listening}, return_when=asyncio.FIRST_COMPLETED)
+        await _wait({doing, listening}, return_when=asyncio.FIRST_COMPLETED)
         if doing.done() and not doing.cancelled() and doing.exception() is None:
-            await asyncio.wait({listening}, timeout=linger_seconds)
+            await _wait({listening}, seconds=linger_seconds)
     finally:
         await _cancel((doing, listening))
     _raise_first([doing, listening])
@@ -78,12 +78,12 @@ async def run_to_its_end[T](
     it to end early."""
     doing = asyncio.ensure_future(work)
     try:
-        await asyncio.wait({doing})  # `shield` would log its error since Python 3.14
+        await _wait({doing})  # `shield` would log its error
     except asyncio.CancelledError:
         on_cancel()
         # Nobody needs its error, and asyncio would log it; also after a second cancellation.
         doing.add_done_callback(lambda done: done.cancelled() or done.exception())
-        await asyncio.wait({doing})
+        await _wait({doing})
         raise
     return doing.result()
 
@@ -103,6 +103,20 @@ def one_at_a_time[T](
             await run_to_its_end(whole(message))
 
     return in_turn
+
+
+async def _wait(
+    works: Iterable[asyncio.Future[Any]],
+    return_when: str = asyncio.ALL_COMPLETED,
+    seconds: float | None = None,
+) -> None:
+    """`asyncio.wait`, whose frame refers to the current task. In the traceback of a cancellation,
+    it would keep all that the task holds, such as a connection, until the garbage is collected."""
+    try:
+        await asyncio.wait(works, timeout=seconds, return_when=return_when)
+    except asyncio.CancelledError as cancelled:
+        cancelled.__traceback__ = None
+        raise
 
 
 async def _cancel(works: Iterable[asyncio.Future[Any]]) -> None:

@@ -11,7 +11,8 @@ from pathlib import Path
 
 import pytest
 from _pytest.runner import runtestprotocol
-from hypothesis import HealthCheck, settings
+from hypothesis import HealthCheck, given, settings
+from hypothesis.strategies import none
 
 from tests.soak import examples
 
@@ -72,6 +73,7 @@ def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> 
 
 def pytest_collection_finish() -> None:
     """Look for garbage less often, and not among what stays anyway: a tenth of the time."""
+    given(none())(lambda _: None)()  # Hypothesis takes its generator for garbage if it begins later
     gc.freeze()
     gc.set_threshold(10_000, 20, 20)
     if ready := os.environ.get("ORB_ENGINE_READY"):

@@ -6,6 +6,8 @@ import json
 import os
 import re
 import select
+import subprocess
+import sys
 from collections.abc import Sequence
 from pathlib import Path
 from unittest.mock import Mock
@@ -16,7 +18,7 @@ from agent.runtime import log_patterns, log_search
 from agent.runtime.base import LogFile
 from agent.runtime.fake import FakeRuntime
 from agent.runtime.log_patterns import fixed, stored
-from agent.runtime.log_search import Request, search, search_together
+from agent.runtime.log_search import Request, search
 from agent.search import search_logs
 from orb.clock import SystemClock
 from orb.ids import TaskId
@@ -248,7 +250,14 @@ def test_processes_share_the_files(tmp_path: Path) -> None:
         path.write_bytes(of_supervisor((number, f"x{number}"), (number + 10, f"x{number + 10}")))
     request = wanted(*paths, limit=9)
 
-    assert search_together(request, processors=3) == search(request)
+    program = (  # a process without threads, as in the agent
+        "import json, sys; from agent.runtime.log_search import search_together;"
+        "json.dump(search_together(json.load(sys.stdin), processors=3), sys.stdout)"
+    )
+    found = subprocess.check_output(
+        [sys.executable, "-c", program], input=json.dumps(request), text=True
+    )
+    assert json.loads(found) == [list(line) for line in search(request)]
 
 
 def found_in(files: Sequence[LogFile], pattern: str) -> list[str]:

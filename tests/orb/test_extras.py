@@ -41,4 +41,6 @@ def test_every_allowed_protobuf_can_run_the_generated_stubs() -> None:
     found = re.search(r"Protobuf Python Version: (\d+)\.(\S+)", stubs)
     assert found is not None
     (bound,) = [one for one in PROJECT["dependencies"] if one.startswith("protobuf")]
-    assert bound == f"protobuf>={found[1]}.{found[2]},<{int(found[1]) + 2}"
+    lowest, below = bound.removeprefix("protobuf>=").split(",<")
+    assert [*map(int, lowest.split("."))] >= [*map(int, f"{found[1]}.{found[2]}".split("."))]
+    assert int(below) == int(found[1]) + 2

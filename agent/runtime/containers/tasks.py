@@ -167,7 +167,7 @@ class TaskContainers:
             self._stops[task] = asyncio.create_task(stopping)  # noqa: TID251 - `close` waits for it
             self._stops[task].add_done_callback(lambda _: self._end_stop(task))
         stopped = self._stops[task]
-        await asyncio.wait({stopped})  # `shield` would log its error since Python 3.14
+        await asyncio.wait({stopped})  # `shield` would log its error
         stopped.result()
 
     async def close(self) -> None:
