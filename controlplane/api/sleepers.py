@@ -3,7 +3,6 @@
 from collections.abc import Iterator
 
 from controlplane.api.look import Look
-from controlplane.api.waking import is_between_runs
 from controlplane.scheduler.process_nodes import PROCESSES
 from controlplane.state.tables import Node
 from orb.ids import ReplicaKey, ServiceKey
@@ -14,9 +13,9 @@ from orb.lifecycle import Availability
 def with_last_node(look: Look, node: Node) -> Iterator[ServiceKey]:
     """The services that sleep, could run on the node, and find no other one. None if no node takes
     tasks: then the whole cluster is meant to stop."""
-    state, survey = look.state, look.survey
-    is_open = any(one.schedulable for one in state.nodes.values())
-    for key, service in state.services.items() if is_open else ():
+    survey = look.survey
+    for service in look.waking.idle if look.waking.is_open else ():
+        key = service.key
         is_stuck = service.spec.autoscale and look.waking.objection(service)
         if is_stuck and survey.data_home(ReplicaKey(*key, 1)) is None:
             task = service.spec.task
@@ -30,11 +29,9 @@ def with_last_image(look: Look, node: Node) -> Iterator[ServiceKey]:
     state = look.state
     if node.facts.runtime == PROCESSES:  # it has no images
         return
-    for key, service in state.services.items():
-        pin = service.spec.task.container.image_digest
-        if service.spec.is_global or not is_identity(pin):
-            continue
-        if service.spec.replicas and not is_between_runs(state, service):
+    for service in look.waking.idle:
+        key, pin = service.key, service.spec.task.container.image_digest
+        if not is_identity(pin):
             continue
         made = (task for task in state.tasks_in(ReplicaKey(*key, 1)) if task.container_id)
         ran = [task.node for task in made if state.spec_of(task).container.image_digest == pin]

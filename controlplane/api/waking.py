@@ -6,6 +6,7 @@ There can be thousands of such services, so each node is examined once for all o
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import Final
 
 from controlplane.reconcilers.survey import Survey
@@ -29,6 +30,18 @@ class Waking:
     survey: Survey
     _rooms: dict[tuple[NodeName, int], Resources] = field(default_factory=dict)
     _largest: dict[tuple[Placement, int], Resources | None] = field(default_factory=dict)
+
+    @cached_property
+    def idle(self) -> list[Service]:
+        """The services without replicas or between two runs, except global ones."""
+        state = self.survey.state
+        replicated = (one for one in state.services.values() if not one.spec.is_global)
+        return [one for one in replicated if not one.spec.replicas or is_between_runs(state, one)]
+
+    @cached_property
+    def is_open(self) -> bool:
+        """Whether any node takes tasks."""
+        return any(one.schedulable for one in self.survey.state.nodes.values())
 
     def objection(self, service: Service) -> str:
         """Why the service could not wake or run again; empty if it could, or is not idle."""
