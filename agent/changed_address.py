@@ -51,7 +51,15 @@ def missing_address(
         f"the machine no longer has the address {address}, at which other nodes reach it: give it "
         "back, or change `address` of the agent"
     )
-    return (lambda: "" if has(address) else why) if has(address) else str
+    has_had = has(address)
+
+    def problem() -> str:
+        nonlocal has_had
+        is_there = has(address)
+        has_had |= is_there
+        return why if has_had and not is_there else ""
+
+    return problem
 
 
 async def until_changed(
@@ -68,8 +76,8 @@ async def until_changed(
     of a failed card that works again. Others would come and go, and the agent with them: that of a
     VPN, one that moves between machines, those of a name with several. An address that it never had
     does not change: it may be that of a router in front of it. Changes *lost*."""
-    if not has(address):
-        await asyncio.Event().wait()
+    while not has(address):  # the network may still be starting
+        await clock.sleep(LOOK_SECONDS)
     before, was_there, is_inner = "", True, is_loopback(address)
     for look in count(1):
         await clock.sleep(LOOK_SECONDS)

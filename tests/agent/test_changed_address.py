@@ -94,14 +94,8 @@ def test_the_agent_goes_on_with_its_address_if_others_are_not_better(
 
 
 def test_the_address_of_a_router_is_not_expected_on_the_machine() -> None:
-    async def main() -> None:
-        async with asyncio.TaskGroup() as group:
-            waiting = group.create_task(Machine(NEW).until_changed())
-            await asyncio.sleep(0)
-            assert not waiting.done()
-            waiting.cancel()
-
-    asyncio.run(main())
+    with pytest.raises(IndexError):  # all looks are used up
+        asyncio.run(Machine(*[NEW] * 100).until_changed())
 
 
 def test_the_new_agent_is_the_same_process_without_its_open_files() -> None:
@@ -144,3 +138,15 @@ def test_a_machine_with_an_engine_names_an_address_that_it_never_had() -> None:
         f"the machine does not have the address {OTHER}, so containers with ports cannot start: "
         "correct `address` of the agent"
     )
+
+
+def test_an_agent_that_has_started_before_its_network_follows_a_later_change():
+    machine = Machine("", "", OLD, NEW, NEW)
+    asyncio.run(machine.until_changed())
+    assert (machine.addresses, machine.lost) == ([NEW], {OLD})
+
+
+def test_the_loss_of_an_address_that_came_late_is_told():
+    has = iter([False, False, True, False])
+    problem = missing_address(OLD, lambda _: next(has))
+    assert ["no longer has" in problem() for _ in range(3)] == [False, False, True]
