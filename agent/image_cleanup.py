@@ -16,6 +16,7 @@ from typing import Final
 from agent.runtime.base import ImageStore, RuntimeFailure
 from orb.clock import Clock
 from orb.ids import Millis
+from orb.images import is_identity
 from orb.logs import Logger
 from orb.v1 import agent_pb2 as pb
 
@@ -145,13 +146,14 @@ class ImageCleanup:
         """Remove all images that are due. Raises RuntimeFailure."""
         unneeded = await self._unneeded()
         old = await self._old(unneeded) if unneeded else []
-        for pin in await self._unshared(await self._unneeded_by_id(old)):
+        due = await self._unshared(await self._unneeded_by_id(old))
+        # The digest of a pull goes last: it stays as long as the image has another name.
+        for pin in sorted(due, key=is_identity, reverse=True):
             image = self._ledger.images.get(pin)
             if image is None or image not in old:  # a task has needed it in the meantime
                 continue
             try:
-                names = (*self.further_names(pin), image.name)
-                is_gone = any([await self._store.remove(pin, name) for name in names])
+                is_gone = await self._store.remove(pin, image.name, *self.further_names(pin))
             except RuntimeFailure as failure:
                 log.debug("an old image could not be removed", image=image.name, why=str(failure))
                 continue

@@ -87,7 +87,7 @@ class Images:
         self._outbox: list[pb.AgentMessage] = []
         self._ledger = ImageLedger(partials.folder)
         self._tags = ReceivedTags(self._ledger, partials.folder)
-        self._names = ReceivedNames(self._ledger, partials.folder)
+        self._names = ReceivedNames(self._ledger, partials.folder, self._tags.pins_of)
         self._cleanup = store and ImageCleanup(store, self._ledger, clock, self._put, days)
         if self._cleanup:
             self._cleanup.further_names = self._names.further

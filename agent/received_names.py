@@ -5,6 +5,7 @@ node has is not sent again, also if the user has given it another name with `doc
 """
 
 import json
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -26,8 +27,11 @@ class ReceivedNames:
     """The names that Orb has given the images in *ledger*. A file of *folder* has those that the
     ledger lacks."""
 
-    def __init__(self, ledger: ImageLedger, folder: Path) -> None:
-        self._ledger, self._path = ledger, folder / FILE
+    def __init__(
+        self, ledger: ImageLedger, folder: Path, pins_of: Callable[[str], Sequence[str]]
+    ) -> None:
+        """*pins_of* gives the pins under which the ledger has an image."""
+        self._ledger, self._path, self._pins_of = ledger, folder / FILE, pins_of
         self._pins = _read(self._path)
 
     def further(self, pin: str) -> list[str]:
@@ -36,20 +40,21 @@ class ReceivedNames:
 
     def is_given(self, pin: str, image: str) -> bool:
         """Whether Orb has given the image that name."""
-        brought, name = self._ledger.images.get(pin), with_tag(image)
-        return brought is not None and (brought.name == name or self._pins.get(name) == pin)
+        name, images = with_tag(image), self._ledger.images
+        pins = self._pins_of(pin)
+        return self._pins.get(name) in pins or any(images[one].name == name for one in pins)
 
     async def give(self, store: ImageStore, pin: str, image: str) -> None:
-        """Name a received image that is deployed again. A new name is not taken from an image of
-        another program. Raises RuntimeFailure."""
+        """Name an image that is deployed and that Orb has brought before. A new name is not taken
+        from an image of another program. Raises RuntimeFailure."""
         name = with_tag(image)
         if self.is_given(pin, name):
             await store.tag(pin, name)
-        elif pin in self._ledger.images and is_identity(pin) and _can_be_tag(name):
+        elif (pins := self._pins_of(pin)) and is_identity(pin) and _can_be_tag(name):
             holder = await store.identity(name)
             if not holder or (holder != pin and self.is_given(holder, name)):
                 await store.tag(pin, name)
-                self._note(name, pin)
+                self._note(name, pins[0])
 
     def _note(self, name: str, pin: str) -> None:
         kept = [one for one in self._pins.items() if one[1] in self._ledger.images]

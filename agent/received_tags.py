@@ -30,6 +30,12 @@ class ReceivedTags:
         self._path = folder / FILE
         self._identities = _read(self._path)
 
+    def pins_of(self, image: str) -> list[str]:
+        """The pins in the ledger for a pin or an ID of the engine. That of a pulled image is
+        another one, and so is that from an engine with another store."""
+        others = (pin for pin, identity in self._identities.items() if identity == image)
+        return [pin for pin in dict.fromkeys((image, *others)) if pin in self._ledger.images]
+
     async def note_all(self, store: ImageStore, clock: Clock) -> None:
         """Remember the images that are here already: an older agent may have started tasks."""
         for pin in list(self._ledger.images):

@@ -227,7 +227,7 @@ class ImageStore(Protocol):
         """Keep the image for a release even if a build takes its name, *image*. Never fails."""
         ...
 
-    async def remove(self, pin: str, name: str) -> bool:
+    async def remove(self, pin: str, *names: str) -> bool:
         """Remove the name that Orb has given an image, and its own tags. The image is deleted too
         unless it has other names; return whether it was."""
         ...

@@ -108,7 +108,7 @@ class FakeImages:
     async def reserve(self, identity: str, image: str) -> None:
         self.reserved[with_tag(image)] = identity
 
-    async def remove(self, pin: str, name: str) -> bool:  # noqa: ARG002 - as it is called
+    async def remove(self, pin: str, *names: str) -> bool:  # noqa: ARG002 - as it is called
         if pin in self.used:
             raise RuntimeFailure("a container is made of it")
         identity = await self.identity(pin)

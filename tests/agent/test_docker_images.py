@@ -336,6 +336,15 @@ def test_the_digest_of_another_repository_stays() -> None:
     assert list(engine.images) == digests[1:]
 
 
+def test_all_names_that_orb_has_given_an_image_are_removed() -> None:
+    engine, pin, names = Loading({}), "sha256:" + "1" * 64, ["app:rc", "app:stable"]
+    engine.images = {one: {"Id": pin, "RepoTags": names} for one in (pin, *names)}
+
+    run(Images(engine).remove(pin, *names))
+
+    assert list(engine.images) == [pin]
+
+
 class BehindFirewall(Loading):
     """An engine whose questions to registries are dropped."""
 

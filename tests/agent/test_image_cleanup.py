@@ -276,3 +276,19 @@ def test_a_pulled_image_stays_while_a_release_needs_it_by_its_id(tmp_path, answe
         assert bench.left == ([OLD, NEW] if answers else [OLD, NEW, THEIRS])
 
     story(Bench(tmp_path, needed=set()), tell)
+
+
+def test_the_digest_of_an_image_that_was_also_sent_goes_last(tmp_path):
+    pin, removed = f"reg/app@sha256:{'a' * 64}", []
+
+    async def remove(pin, *_):
+        removed.append(pin)
+
+    async def tell(bench):
+        bench.store.names[pin], bench.store.remove = bench.old, remove
+        bench.ledger.brought(pin, pin, Millis(0))
+        await asyncio.sleep(7 * DAY_MS / 1000)
+        await bench.cleanup.clean()
+        assert removed == [bench.old, bench.new, pin]
+
+    story(Bench(tmp_path, needed=set()), tell)

@@ -7,6 +7,7 @@ import pytest
 from agent.image_cleanup import DAY_MS
 from agent.images import Images
 from agent.partials import Partials
+from orb.images import received_name
 from orb.v1 import agent_pb2 as pb
 from tests.agent.fake_images import FakeImages
 from tests.agent.test_image_cleanup import at_once
@@ -67,8 +68,8 @@ def test_no_name_is_made_from_an_id_or_from_nothing(tmp_path):
 
 
 def test_all_names_go_with_an_old_image(tmp_path, monkeypatch):
-    async def remove(_pin, name):
-        removed.append(name)
+    async def remove(_pin, *names):
+        removed.append(names)
         return False
 
     async def story():
@@ -82,4 +83,25 @@ def test_all_names_go_with_an_old_image(tmp_path, monkeypatch):
     removed = []
     monkeypatch.setattr(asyncio, "to_thread", at_once)
     run(story())
-    assert removed == ["shop:stable", "shop:rc"]
+    assert removed == [("shop:rc", "shop:stable")]
+
+
+@pytest.mark.parametrize("how", ["pulled", "from another store"])
+def test_a_promotion_finds_images_that_the_ledger_has_under_other_pins(tmp_path, how):
+    async def story():
+        node = Node(tmp_path)
+        ledger, sent = node.images._ledger, node.v2
+        if how == "pulled":
+            pins = {node.v2: f"reg/shop@sha256:{'2' * 64}"}
+        else:
+            pins = {node.v1: f"sha256:{'1' * 64}", node.v2: (sent := f"sha256:{'2' * 64}")}
+        for identity, pin in pins.items():
+            node.store.names[pin if how == "pulled" else received_name(pin)] = identity
+            ledger.brought(pin, ledger.images[identity].name, LoopClock().now())
+            ledger.gone(identity)
+            await node.images._tags.note(node.store, pin)
+        await node.ask("shop:stable", sent)
+        node.restart()
+        assert await node.ask("shop:stable") == (node.v2, True)
+
+    run(story())

@@ -243,8 +243,8 @@ class Images:
         except docker.errors.NotFound as missing:
             raise RuntimeFailure(str(missing.explanation), image_missing=True) from missing
 
-    async def remove(self, pin: str, name: str) -> bool:
-        """Remove the name that Orb has given an image, and its own tags. The image is deleted too
+    async def remove(self, pin: str, *names: str) -> bool:
+        """Remove the names that Orb has given an image, and its own tags. The image is deleted too
         unless it has other names; return whether it was.
 
         Raises RuntimeFailure, also while a container uses the image.
@@ -258,9 +258,9 @@ class Images:
         made = {"ancestor": identity}
         if await self._engine.read(api.containers, all=True, limit=1, filters=made):
             raise RuntimeFailure("a container is made of it")
-        ours = [tag for tag in tags if _is_ours(tag, pin) or is_same_name(tag, name)]
+        ours = [t for t in tags if _is_ours(t, pin) or any(is_same_name(t, one) for one in names)]
         if len(ours) == len(tags):
-            digests, own = found.get("RepoDigests") or (), {*map(full_name, (pin, name, *tags))}
+            digests, own = found.get("RepoDigests") or (), {*map(full_name, (pin, *names, *tags))}
             ours += [one for one in digests if full_name(one) in own]
             ours = ours or ([] if digests else [identity])
         for reference in ours:
