@@ -12,6 +12,16 @@ Use = tuple[ServiceSpec, Mount]
 
 def new_uses(state: State, app: AppKey, spec: AppSpec) -> Iterator[tuple[Use, str]]:
     """The uses of volumes in which Orb knows of no data, with the names that Compose gives them."""
+    return (one for one in _added(state, app, spec) if not is_left(state, app, one[0]))
+
+
+def returning_uses(state: State, app: AppKey, spec: AppSpec) -> Iterator[tuple[Use, str]]:
+    """The same for volumes without a `name` that return to data of Orb, as after `down`."""
+    own = (one for one in _added(state, app, spec) if not one[0][1].own_name)
+    return (one for one in own if is_left(state, app, one[0]))
+
+
+def _added(state: State, app: AppKey, spec: AppSpec) -> Iterator[tuple[Use, str]]:
     if not (uses := list(_volumes(spec))):
         return
     now = releases.current(state, app)
@@ -22,11 +32,11 @@ def new_uses(state: State, app: AppKey, spec: AppSpec) -> Iterator[tuple[Use, st
     for service, mount in uses:
         name = mount.own_name or f"{app.app}_{mount.source}"
         is_known = service.is_global if mount.own_name else mount.source in had or name in named
-        if not (is_known or name in used or _is_left(state, app, (service, mount))):
+        if not (is_known or name in used):
             yield (service, mount), name
 
 
-def _is_left(state: State, app: AppKey, use: Use) -> bool:
+def is_left(state: State, app: AppKey, use: Use) -> bool:
     """Whether a replica returns to data that was left in the volume, as after `down`."""
     service, mount = use
     full = f"{app.environment}.{app.app}.{mount.source}"

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from controlplane.api.look import log
-from controlplane.api.new_volumes import Use, new_uses
+from controlplane.api.new_volumes import Use, is_left, new_uses, returning_uses
 from controlplane.api.nodes import listed, natural
 from controlplane.api.volume_copies import warnings_of_copies
 from controlplane.rehearse.play import Course, play
@@ -59,8 +59,8 @@ def notes_on_outside_volumes(course: Course, spec: AppSpec) -> tuple[str, ...]:
 def _with_data(
     state: State, app: AppKey, spec: AppSpec
 ) -> Iterator[tuple[Use, str, Sequence[NodeName]]]:
-    """The uses of new volumes that have such data, with its name and nodes."""
-    new = list(new_uses(state, app, spec))
+    """The uses of new or returning volumes that have such data, with its name and nodes."""
+    new = [*new_uses(state, app, spec), *returning_uses(state, app, spec)]
     nodes = nodes_by_outside_volume(state, {name for _, name in new})
     yield from ((use, name, nodes[name]) for use, name in new if name in nodes)
 
@@ -68,8 +68,11 @@ def _with_data(
 def _warning(course: Course, use: Use, name: str, nodes: Sequence[NodeName]) -> str:
     service, mount = use
     if not mount.own_name:
+        own = "gets a volume of its own. To use that data"
+        if is_left(course.before, course.app, use):
+            own = "returns to its earlier data in Orb. If the data of Compose is the right one"
         return (
-            f"as from Compose, but {service.name} gets a volume of its own. To use that data, "
+            f"as from Compose, but {service.name} {own}, "
             f"remove its containers and give the volume {mount.source} `name: {name}`"
         )
     suitability = Suitability(course.before.nodes)

@@ -47,6 +47,8 @@ def _keys(state: State, app: AppKey, spec: AppSpec) -> Mapping[str, str]:
     for name, key in named.items():
         if name not in chosen:  # another volume may have its key now, or had it
             free = [each for each in (key, *named.values(), name) if each not in taken]
+            was_left = _was_left_elsewhere(state, app, free[0], name)
+            former.update(free[:1] if was_left else ())
             is_moved = (
                 free[0] in former
                 and _is_key(name)
@@ -79,6 +81,13 @@ def _is_outside(state: State, app: AppKey, key: str, name: str) -> bool:
     users = (one.key for one in services if key in one.spec.task.named_volumes)
     homes = {replica.home for user in users for replica in state.replicas_in(user)}
     return bool(nodes) and homes.isdisjoint(nodes)
+
+
+def _was_left_elsewhere(state: State, app: AppKey, key: str, name: str) -> bool:
+    """Whether `down` has left data under the *key*, and the named volume is only on other nodes."""
+    left = state.left_on.get(f"{app.environment}.{app.app}.{key}/1", {})
+    nodes = state.left_on.get(f"name:{name}/1") or nodes_by_outside_volume(state, {name}).get(name)
+    return bool(left and nodes) and left.keys().isdisjoint(nodes or ())
 
 
 def _is_key(name: str) -> bool:

@@ -102,7 +102,26 @@ def test_two_of_one_program_do_not_write_to_one_folder(mount: Mount) -> None:
     assert not refused(mount, Labels={LABEL_CLUSTER: "cluster"})
     assert not refused(mount, data="/other"), "files that programs may share"
     assert not refused(replace(mount, read_only=True))
-    assert not refused(a_volume()), "nobody else has a volume of the app"
+    assert not refused(a_volume()), "that is another volume"
+
+
+@pytest.mark.parametrize(
+    ("mount", "key"),
+    [
+        (a_volume(), "data"),
+        (Mount(kind=MountKind.ANONYMOUS, target="/data"), None),
+        (replace(a_volume(), source="logs", target="/logs"), None),  # the image declares /data
+    ],
+)
+def test_a_database_waits_for_compose_on_a_volume_that_orb_has_named(mount, key):
+    name = OWNER.volume("default", "shop", key or nameless(an_assignment().replica, "/data"))
+    theirs = {"Mounts": [WRITTEN | {"Name": name}]}
+    assert refused(mount, **theirs).startswith(
+        f"the container shop-db-1 on this node still writes to {name}, "
+    )
+    assert not refused(mount, Image="backup", **theirs)
+    assert not refused(mount, Labels={LABEL_CLUSTER: "cluster"}, **theirs)
+    assert not refused(mount, Mounts=[MOUNTED | {"Name": name, "RW": False}])
 
 
 def test_a_damaged_container_that_has_never_started_does_not_keep_the_database_down() -> None:

@@ -171,9 +171,8 @@ def test_the_first_replica_does_not_join_the_data_of_the_second() -> None:
     assert toy.living() == ["db/1@n3 r1 RUNNING", "db/2@n2 r1 RUNNING"]
 
 
-@pytest.mark.parametrize("volume", [OWN, EXTERNAL])
-def test_a_return_to_its_own_data_is_not_warned_of(volume: VolumeSpec) -> None:
-    toy = Real()
+def test_a_return_to_its_data_in_a_named_volume_is_not_warned_of() -> None:
+    toy, volume = Real(), EXTERNAL
     apply(toy, volume, replicas=2)
     down(left_on(toy, "n1", "n2"))
     assert apply(toy, volume, replicas=2) == ()
@@ -232,3 +231,32 @@ def test_it_warns_of_more_copies_of_a_volume_than_replicas(replicas, constraints
     )
     assert apply(toy, OWN, *constraints, replicas=replicas) == ((warning,) if warns else ())
     assert apply(toy, OWN, *constraints, replicas=replicas) == ()
+
+
+def after_a_trial():
+    toy = left_on(Real(), "n3")
+    apply(toy, OWN, "node.hostname == n1")
+    down(toy)
+    return toy
+
+
+def test_a_return_to_the_data_of_a_trial_is_told():
+    toy = after_a_trial()
+    warning = (
+        "warning: the volume shop_data has data on n3, as from Compose, but db returns to its "
+        "earlier data in Orb. If the data of Compose is the right one, remove its containers and "
+        "give the volume data `name: shop_data`"
+    )
+    assert apply(toy, OWN) == (warning,)
+    assert (apply(toy, OWN), toy.where("db/1")) == ((), ["n1"])
+    assert (apply(toy, NAMED), toy.where("db/1")) == ((), ["n3"])
+
+
+@pytest.mark.parametrize("volume", [NAMED, EXTERNAL])
+@pytest.mark.parametrize("constraints", [(), ("node.hostname == n3",)])
+def test_a_trial_does_not_keep_a_database_from_the_data_of_compose(volume, constraints):
+    toy = after_a_trial()
+    for _ in range(2):
+        for _ in range(2):
+            assert (apply(toy, volume, *constraints), toy.where("db/1")) == ((), ["n3"])
+        down(toy)

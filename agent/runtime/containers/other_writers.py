@@ -17,15 +17,17 @@ from typing import Any, Final
 import docker.errors
 
 from agent.runtime.base import RuntimeFailure
-from agent.runtime.containers.anonymous_volumes import Container
-from agent.runtime.containers.body import LABEL_CLUSTER, Owner
+from agent.runtime.containers.anonymous_volumes import Container, nameless_data, with_names
+from agent.runtime.containers.body import LABEL_CLUSTER, Owner, own_volumes
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.images import Images, OfImage
 from agent.runtime.containers.listed_states import MAY_RUN
+from agent.runtime.containers.mounts import OwnVolumes
 from agent.runtime.containers.postgres_folders import subpath_of
 from agent.runtime.containers.stopped_writers import StoppedWriters, will_start_again
 from agent.runtime.containers.tasks import has_labels_of_image
 from agent.runtime.lookups import Lookups
+from orb.ids import AppKey
 from orb.images import full_name
 from orb.spec import Mount, MountKind, VolumeSpec
 from orb.trust import normal
@@ -38,11 +40,17 @@ _COMPOSE_RUN: Final = "com.docker.compose.oneoff"
 """`False` on containers of `docker compose up`. The service's label may also come from an image."""
 _SWARM_SERVICE: Final = "com.docker.swarm.service.name"
 
+Names = Callable[[AppKey], OwnVolumes]
+
 
 class OtherWriters:
     """The containers of an engine that are not of this cluster."""
 
-    def __init__(self, engine: Engine, owner: Owner, images: Images) -> None:
+    def __init__(
+        self, engine: Engine, owner: Owner, images: Images, names: Names | None = None
+    ) -> None:
+        """*names* gives the engine's names of an app's volumes; None: the usual ones."""
+        self._names = names or partial(own_volumes, owner)
         self._engine = engine
         self._owner = owner
         self._images = images
@@ -54,12 +62,13 @@ class OtherWriters:
         """Raise RuntimeFailure if one runs the task's program on its data. *declared* are the
         volumes of its image. If one stays anonymous, the data may be in a folder below it."""
         self.stopped.forget(assignment.replica)
-        mounts = assignment.spec.container.mounts
+        anonymous = nameless_data(assignment, declared, ())
+        mounts = with_names(assignment, anonymous).spec.container.mounts
         chosen = {one.target for one in mounts if one.source and not is_nameless(one.source)}
         unnamed = tuple(f"{each}/" for each in declared if each not in chosen)
         wanted = {
             one.target: one
-            for one in filter(_is_shared, mounts)
+            for one in filter(_is_written, mounts)
             if one.target in declared
             or (one.target.startswith(unnamed) and not await self._is_file(one))
         }
@@ -83,11 +92,17 @@ class OtherWriters:
         """The inspected containers in these *states* that have the task's program and the data of
         a *wanted* mount, each with the place of that data."""
         api = await self._engine.connect()
-        filters = {"status": list(states)}
+        filters, name_of = (
+            {"status": list(states)},
+            self._names(assignment.replica.owner.owner).name,
+        )
+        own = {one.target: name_of(one.source) for one in wanted.values() if _is_own(one)}
+        if len(own) == len(wanted):  # as for most tasks: this list is short
+            filters["volume"] = list(own.values())
         for listed in await self._engine.read(api.containers, all=True, filters=filters):
             for theirs in () if await self._is_task(listed) else listed.get("Mounts") or ():
                 mount = wanted.get(theirs["Destination"])
-                if not (mount and theirs.get("RW") and await self._is_one_place(theirs, mount)):
+                if not (mount and await self._writes_to(theirs, mount, own.get(mount.target))):
                     continue
                 with contextlib.suppress(docker.errors.NotFound):  # it has just been removed
                     if not (other := await inspect(listed)):
@@ -141,6 +156,13 @@ class OtherWriters:
         entrypoint = image.program[0] if ours.entrypoint is None else ours.entrypoint
         return theirs == _program(image, entrypoint, ours.command or ())
 
+    async def _writes_to(self, theirs: Mapping[str, Any], mount: Mount, own: str | None) -> bool:
+        """Whether a listed mount may change the data of *mount*. Compose has a volume with an
+        *own* name of Orb if a person has gone back to it."""
+        if not theirs.get("RW"):
+            return False
+        return theirs.get("Name") == own if own else await self._is_one_place(theirs, mount)
+
     async def _is_one_place(self, theirs: Mapping[str, Any], mount: Mount) -> bool:
         """Whether the mount of a listed container leads to the data of *mount*."""
         name, volume = theirs.get("Name"), mount.volume or VolumeSpec(name=mount.source)
@@ -184,12 +206,17 @@ class OtherWriters:
         return normal(path)
 
 
-def _is_shared(mount: Mount) -> bool:
-    """Whether a task writes data there that containers of others can have too."""
+def _is_written(mount: Mount) -> bool:
+    """Whether a task writes data there."""
+    is_stored = mount.kind in {MountKind.BIND, MountKind.VOLUME}
+    return is_stored and not mount.read_only and keeps_data(mount.target)
+
+
+def _is_own(mount: Mount) -> bool:
+    """Whether Orb names and places the volume."""
     volume = mount.volume or VolumeSpec(name=mount.source)
     is_outside = volume.external or volume.outside_name or volume.driver_opts
-    is_open = mount.kind is MountKind.BIND or (mount.kind is MountKind.VOLUME and bool(is_outside))
-    return is_open and not mount.read_only and keeps_data(mount.target)
+    return mount.kind is MountKind.VOLUME and not is_outside
 
 
 def _may_be_data(other: Container, mount: Mount, assignment: Assignment) -> bool:
