@@ -22,6 +22,13 @@ pytestmark = [pytest.mark.slow]
 
 RELEASED = "8304b1f"
 """The commit that people run."""
+MISSING_CALLS = """
+import os, signal
+from orb import system_calls
+vars(os).setdefault("pidfd_open", lambda pid, flags=0: system_calls.pidfd_open(pid))
+vars(signal).setdefault("pidfd_send_signal", system_calls.pidfd_send_signal)
+"""
+"""Its agent needs two functions that some builds of Python lack, such as that of conda."""
 COMMAND = ("sleep", "1000")
 
 
@@ -40,6 +47,9 @@ def released(tmp_path_factory: pytest.TempPathFactory) -> Path:
     # Otherwise its agents would report the version that is installed.
     (folder / "orb-0.1.0.dist-info").mkdir()
     (folder / "orb-0.1.0.dist-info/METADATA").write_text("Name: orb\nVersion: 0.1.0\n")
+    shutil.copy(ROOT / "orb/system_calls.py", folder / "orb")
+    with (folder / "agent/__init__.py").open("a") as start:
+        start.write(MISSING_CALLS)
     # Once, instead of by each of the processes that start together.
     packages = [folder / name for name in ("orb", "controlplane", "agent")]
     subprocess.run([sys.executable, "-m", "compileall", "-q", *packages], check=True)
