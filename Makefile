@@ -25,10 +25,12 @@ help: ## Show this list
 	@awk 'BEGIN {FS = ":.*## "} /^[a-z-]+:.*## / {printf "  %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 # ---- environments -----------------------------------------------------------------------------
+# Python is named without links: tasks of other users may not follow one through this user's home.
 $(VENV)/bin/pip:
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 15))' || \
 	  { echo "Orb needs Python 3.15 or newer; this is $$($(PYTHON) --version 2>&1). Try: make PYTHON=python3.15 …"; exit 1; }
-	@$(PYTHON) -m venv $(VENV) || { echo "This Python has no venv: see docs/install.md"; exit 1; }
+	@"$$($(PYTHON) -c 'import os, sys; print(os.path.realpath(sys.executable))')" -m venv $(VENV) \
+	  || { echo "This Python has no venv: see docs/install.md"; exit 1; }
 	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --upgrade 'pip>=26.3'
 
 $(VENV)/.installed: pyproject.toml | $(VENV)/bin/pip
