@@ -7,6 +7,7 @@ the address when the agent starts, so it starts again. Tasks keep running.
 import asyncio
 import contextlib
 import os
+import socket
 import sys
 from collections.abc import Callable, Iterable
 from itertools import count
@@ -56,7 +57,7 @@ def missing_address(
     def problem() -> str:
         nonlocal has_had
         is_there = has(address)
-        has_had |= is_there
+        has_had |= is_there and _can_tell()
         return why if has_had and not is_there else ""
 
     return problem
@@ -76,7 +77,7 @@ async def until_changed(
     of a failed card that works again. Others would come and go, and the agent with them: that of a
     VPN, one that moves between machines, those of a name with several. An address that it never had
     does not change: it may be that of a router in front of it. Changes *lost*."""
-    while not has(address):  # the network may still be starting
+    while not (has(address) and _can_tell()):  # the network may still be starting
         await clock.sleep(LOOK_SECONDS)
     before, was_there, is_inner = "", True, is_loopback(address)
     for look in count(1):
@@ -97,6 +98,13 @@ async def until_changed(
             lost.discard(now)
             return
         before = now
+
+
+def _can_tell() -> bool:
+    """Whether a socket can be opened. Otherwise every address counts as one of this machine."""
+    with contextlib.suppress(OSError), socket.socket():
+        return True
+    return False
 
 
 def start_again(lost: Iterable[str] = ()) -> None:

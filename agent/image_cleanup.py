@@ -148,7 +148,7 @@ class ImageCleanup:
         old = await self._old(unneeded) if unneeded else []
         due = await self._unshared(await self._unneeded_by_id(old))
         # The digest of a pull goes last: it stays as long as the image has another name.
-        for pin in sorted(due, key=is_identity, reverse=True):
+        for pin in sorted(due, key=lambda one: not (is_identity(one) or self.further_names(one))):
             image = self._ledger.images.get(pin)
             if image is None or image not in old:  # a task has needed it in the meantime
                 continue

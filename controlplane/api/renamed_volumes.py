@@ -4,8 +4,9 @@ The cluster identifies volumes by key: on which node the data is, and which task
 another one may write to it. So a volume keeps the key that its app first gave it.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping
 from dataclasses import replace
+from hashlib import sha256
 
 from controlplane.api.requests import app_named
 from controlplane.state import releases
@@ -47,15 +48,15 @@ def _keys(state: State, app: AppKey, spec: AppSpec) -> Mapping[str, str]:
     for name, key in named.items():
         if name not in chosen:  # another volume may have its key now, or had it
             free = [each for each in (key, *named.values(), name) if each not in taken]
-            was_left = _was_left_elsewhere(state, app, free[0], name)
-            former.update(free[:1] if was_left else ())
             is_moved = (
                 free[0] in former
                 and _is_key(name)
                 and (_is_of_another_app(state, app, name) or _is_outside(state, app, free[0], name))
             )
             new = (each for each in free if each not in former)
-            chosen[name] = next(new, free[0]) if is_moved else free[0]
+            used = {*taken, *former, *named.values()}
+            other = "" if free[0] in former else _after_trial(state, app, free[0], name, used)
+            chosen[name] = next(new, free[0]) if is_moved else other or free[0]
             taken.add(chosen[name])
     kept = {one.name for one in stay}
     return {
@@ -83,11 +84,17 @@ def _is_outside(state: State, app: AppKey, key: str, name: str) -> bool:
     return bool(nodes) and homes.isdisjoint(nodes)
 
 
-def _was_left_elsewhere(state: State, app: AppKey, key: str, name: str) -> bool:
-    """Whether `down` has left data under the *key*, and the named volume is only on other nodes."""
-    left = state.left_on.get(f"{app.environment}.{app.app}.{key}/1", {})
+def _after_trial(state: State, app: AppKey, key: str, name: str, used: Container[str]) -> str:
+    """A key that is not *used*, if `down` has left data under this *key* and the named volume is
+    only on other nodes; else empty. It follows from the name, so it is the same after each `down`.
+    """
+    is_free = _is_key(name) and name not in used
+    other = name if is_free else f"volume-{sha256(name.encode()).hexdigest()[:12]}"
+    left, moved = (state.left_on.get(f"{'.'.join((*app, one))}/1", {}) for one in (key, other))
+    if not left or other in used or (not moved and _is_of_another_app(state, app, name)):
+        return ""  # the data under the key may be this app's copy of the named volume
     nodes = state.left_on.get(f"name:{name}/1") or nodes_by_outside_volume(state, {name}).get(name)
-    return bool(left and nodes) and left.keys().isdisjoint(nodes or ())
+    return other if nodes and left.keys().isdisjoint(nodes) else ""
 
 
 def _is_key(name: str) -> bool:

@@ -1,6 +1,7 @@
 """A machine that gets another address while its agent runs."""
 
 import asyncio
+import errno
 import os
 import subprocess
 import sys
@@ -150,3 +151,14 @@ def test_the_loss_of_an_address_that_came_late_is_told():
     has = iter([False, False, True, False])
     problem = missing_address(OLD, lambda _: next(has))
     assert ["no longer has" in problem() for _ in range(3)] == [False, False, True]
+
+
+def test_a_lack_of_files_does_not_make_the_address_of_a_router_ours(monkeypatch):
+    def no_socket(*_):
+        raise OSError(errno.EMFILE, "Too many open files")
+
+    problem = missing_address(OLD)
+    with monkeypatch.context() as patch:
+        patch.setattr("socket.socket", no_socket)
+        assert problem() == ""
+    assert problem() == ""

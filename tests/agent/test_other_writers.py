@@ -120,6 +120,8 @@ def test_a_database_waits_for_compose_on_a_volume_that_orb_has_named(mount, key)
         f"the container shop-db-1 on this node still writes to {name}, "
     )
     assert not refused(mount, Image="backup", **theirs)
+    shells = theirs | {"command": ("sh", "-c", "exec db"), "Cmd": ["sh", "-c", "backup"]}
+    assert (refused(mount, **shells), bool(refused(mount, Labels=COMPOSE, **shells))) == ("", True)
     assert not refused(mount, Labels={LABEL_CLUSTER: "cluster"}, **theirs)
     assert not refused(mount, Mounts=[MOUNTED | {"Name": name, "RW": False}])
 

@@ -1,6 +1,7 @@
 """A service that names a volume of Compose starts with its data, or `apply` says why not."""
 
 from dataclasses import replace
+from random import Random
 
 import pytest
 
@@ -9,7 +10,7 @@ from controlplane.api.changes import Changes
 from controlplane.api.outside_volumes import meets_outside_data, notes_on_outside_volumes
 from controlplane.api.renamed_volumes import with_known_keys
 from controlplane.rehearse.play import play
-from controlplane.state.commands import ApplyApp, RegisterNode, RemoveNode
+from controlplane.state.commands import ApplyApp, DeleteApp, RegisterNode, RemoveNode
 from orb.clock import SystemClock
 from orb.ids import AppKey, NodeName
 from orb.lifecycle import Availability
@@ -260,3 +261,46 @@ def test_a_trial_does_not_keep_a_database_from_the_data_of_compose(volume, const
         for _ in range(2):
             assert (apply(toy, volume, *constraints), toy.where("db/1")) == ((), ["n3"])
         down(toy)
+
+
+def on(service, *constraints):
+    return replace(
+        service, task=replace(service.task, placement=Placement(constraints=constraints))
+    )
+
+
+def has_left(toy, node, *names):
+    facts = toy.state.nodes[NodeName(node)].facts
+    toy.do(RegisterNode(facts=replace(facts, outside_volumes=(*facts.outside_volumes, *names))))
+
+
+@pytest.mark.parametrize("volume", [NAMED, EXTERNAL])
+def test_the_copy_of_another_app_does_not_look_like_a_trial(volume):
+    toy, shop = Real(), on(using("db", volume), "node.hostname != n3")
+    release(toy, on(shop, "node.hostname == n2"))
+    release(toy, on(shop, "node.hostname == n3"), name="staging")
+    for app in ("shop", "staging"):
+        toy.do(DeleteApp(app=AppKey("default", app)))
+        toy.run(10)
+    release(toy, shop)
+    assert toy.where("db/1") == ["n2"]
+
+
+@pytest.mark.parametrize("seed", range(12))
+def test_after_any_trial_each_service_reaches_the_data_of_compose(seed):
+    chance, toy = Random(seed), Real()
+    trial, moved, homes = [], [], {}
+    for service, key in (("db", "data"), ("web", "files"), ("mq", "queues")):
+        name = chance.choice([key, f"shop_{key}", key[0] * 64])
+        volume = VolumeSpec(name=key, outside_name=name, external=chance.random() < 0.5)
+        homes[service] = [chance.choice(["n1", "n2", "n3"])]
+        has_left(toy, *homes[service], name)
+        moved.append(using(service, volume))
+        own = on(using(service, VolumeSpec(name=key)), f"node.hostname == n{chance.randint(1, 3)}")
+        trial += chance.choice([[own], [own], [moved[-1]], []])
+    release(toy, *trial or moved)
+    for _ in range(2):
+        down(toy)
+        for _ in range(2):
+            assert release(toy, *moved) == ()
+            assert {service: toy.where(f"{service}/1") for service in homes} == homes

@@ -38,6 +38,8 @@ _COMPOSE_PROJECT: Final = "com.docker.compose.project"
 _COMPOSE_SERVICE: Final = "com.docker.compose.service"
 _COMPOSE_RUN: Final = "com.docker.compose.oneoff"
 """`False` on containers of `docker compose up`. The service's label may also come from an image."""
+_SHELLS: Final = ("sh", "bash", "ash", "dash")
+"""On a volume that Orb has named, another container with one is usually a backup."""
 _SWARM_SERVICE: Final = "com.docker.swarm.service.name"
 
 Names = Callable[[AppKey], OwnVolumes]
@@ -109,7 +111,8 @@ class OtherWriters:
                         continue
                     is_same = subpath_of(other, mount.target) == normal(mount.subpath)
                     is_data = mount.target in declared or _may_be_data(other, mount, assignment)
-                    if is_same and is_data and await self._runs_the_same(other, assignment):
+                    tools = _SHELLS if mount.target in own else ()
+                    if is_same and is_data and await self._runs_the_same(other, assignment, tools):
                         yield other, theirs.get("Name") or normal(theirs["Source"])
 
     async def _if_returning(self, listed: Container) -> Container | None:
@@ -142,8 +145,11 @@ class OtherWriters:
         has_label = (listed.get("Labels") or {}).get(LABEL_CLUSTER) == self._owner.cluster
         return has_label and not await has_labels_of_image(listed, self._engine, self._images)
 
-    async def _runs_the_same(self, other: Container, assignment: Assignment) -> bool:
-        """Whether an inspected container runs the program of a task, perhaps in another version."""
+    async def _runs_the_same(
+        self, other: Container, assignment: Assignment, tools: Collection[str]
+    ) -> bool:
+        """Whether an inspected container runs the program of a task, perhaps in another version.
+        *tools* count only in the same service of Compose."""
         config, ours = other["Config"], assignment.spec.container
         labels = config.get("Labels") or {}
         is_namesake = labels.get(_COMPOSE_SERVICE) == assignment.replica.service
@@ -154,7 +160,7 @@ class OtherWriters:
         image = await self._images.brings(other["Image"])
         theirs = _program(image, config.get("Entrypoint") or (), config.get("Cmd") or ())
         entrypoint = image.program[0] if ours.entrypoint is None else ours.entrypoint
-        return theirs == _program(image, entrypoint, ours.command or ())
+        return theirs not in tools and theirs == _program(image, entrypoint, ours.command or ())
 
     async def _writes_to(self, theirs: Mapping[str, Any], mount: Mount, own: str | None) -> bool:
         """Whether a listed mount may change the data of *mount*. Compose has a volume with an
