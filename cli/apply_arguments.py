@@ -12,6 +12,7 @@ import click
 from cli.screen import note
 from orb.combined_specs import limited, needed_by
 from orb.errors import InvalidInput
+from orb.file_permissions import reachable
 from orb.spec import AppSpec
 
 if TYPE_CHECKING:
@@ -72,7 +73,7 @@ def _is_file(word: str, *, alone: bool) -> bool:
     from cli.planfile import is_plan
     from orb.manifest.files import is_file, manifest_in
 
-    path = Path(word)
+    path = reachable(Path(word)) if "/" in word else Path(word)
     if path.is_file():
         return "." in word or "/" in word or is_plan(path)
     found = manifest_in(path) if alone and path.is_dir() else None

@@ -14,6 +14,7 @@ from cli.scope import ENVIRONMENT, Scope
 from cli.screen import note
 from cli.tables import table
 from orb.errors import InvalidInput, NotFound, OrbError
+from orb.file_permissions import reachable
 
 
 @click.group()
@@ -128,7 +129,7 @@ def add(
         contexts.use(name)
     where = f" for the environment {made.environment}" if made.environment else ""
     click.echo(f"{name} is saved{where}")
-    if not (certs / "ca.pem").is_file():
+    if not reachable(certs / "ca.pem").is_file():
         note(f"warning: {certs} has no ca.pem\n  → copy the folder of your certificate there")
 
 

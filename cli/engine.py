@@ -22,6 +22,7 @@ from cli import docker_contexts
 from cli.ssh_tunnel import SSH, tunnel
 from orb.errors import Unavailable
 from orb.images import platform_of
+from orb.machine_cas import client_context
 from orb.volumes import VOLUMES_FOLDER
 
 DEFAULT_HOST: Final = "unix:///var/run/docker.sock"
@@ -250,8 +251,7 @@ def _connection(place: SplitResult, timeout: float) -> http.client.HTTPConnectio
 
 def _tls(folder: Path | None, *, verifies: bool) -> ssl.SSLContext:
     authority = folder / "ca.pem" if folder and (folder / "ca.pem").exists() else None
-    context = ssl.create_default_context(cafile=authority)
-    context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # Docker accepts plainer certificates
+    context = client_context(authority)
     if not verifies:
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     if folder and (folder / "cert.pem").exists():

@@ -6,10 +6,11 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import lru_cache
 from typing import Final, NamedTuple
-from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
+from zoneinfo import ZoneInfoNotFoundError
 
 from orb.errors import InvalidInput
 from orb.ids import Millis
+from orb.time_zones import zone_named
 
 DAYS_MAX: Final = 8 * 366
 """The search for the last time goes back this far: 29 February recurs within eight years."""
@@ -126,7 +127,7 @@ def _zone(name: str) -> dt.tzinfo:
     if name in {"", "UTC"}:
         return dt.UTC
     try:
-        return ZoneInfo(name)
+        return zone_named(name)
     except ZoneInfoNotFoundError, ValueError, OSError, TypeError, RecursionError:
         raise InvalidInput(
             f"{name[:80]!r} is not a known time zone",

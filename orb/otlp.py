@@ -143,7 +143,7 @@ class _Connected:
         while self._channels:
             await self._channels.popitem()[1].close(None)
 
-    def _open(self, signal: Signal) -> grpc.aio.Channel:
+    def _open(self, signal: Signal) -> "grpc.aio.Channel":
         import grpc
 
         if not self._has_tls:
@@ -193,7 +193,7 @@ class _Connected:
 
 def requests(
     source: Attributes, tables: Iterable[Table], since: Millis, now: Millis
-) -> Iterator[ExportMetricsServiceRequest | None]:
+) -> "Iterator[ExportMetricsServiceRequest | None]":
     """The encoded messages, with None after each step of work."""
     message = _Message(source, since, now)
     for table in tables:
@@ -281,7 +281,7 @@ class _Message:
         point.as_double = value
 
     def _add_histogram(
-        self, metric: Metric, family: Family, value: Distribution, encoded: bytes
+        self, metric: "Metric", family: Family, value: Distribution, encoded: bytes
     ) -> None:
         from opentelemetry.proto.metrics.v1.metrics_pb2 import NumberDataPoint
 
@@ -297,7 +297,7 @@ class _Message:
         )
 
 
-def _pairs(attributes: Attributes) -> list[KeyValue]:
+def _pairs(attributes: Attributes) -> "list[KeyValue]":
     from opentelemetry.proto.common.v1.common_pb2 import AnyValue, KeyValue
 
     return [KeyValue(key=k, value=AnyValue(string_value=v)) for k, v in attributes.items()]

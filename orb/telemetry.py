@@ -94,7 +94,7 @@ def span(name: str, parent: str = "", **attributes: str | float | bool) -> Itera
             raise
 
 
-def _note_failure(started: OtelSpan, error: Exception) -> None:
+def _note_failure(started: "OtelSpan", error: Exception) -> None:
     """As OpenTelemetry does, but without passwords: an error may quote a command or its output."""
     from opentelemetry.trace import StatusCode
 
@@ -135,7 +135,7 @@ class Counter:
         if self._add is not None:
             self._add(amount, attributes)
 
-    def _bind(self, meter: Meter, name: str, unit: str, description: str) -> None:
+    def _bind(self, meter: "Meter", name: str, unit: str, description: str) -> None:
         self._add = meter.create_counter(name, unit=unit, description=description).add
 
 
@@ -159,7 +159,7 @@ class Histogram:
         if self._record is not None:
             self._record(value, attributes)
 
-    def _bind(self, meter: Meter, words: tuple[str, str, str], bounds: Sequence[float]) -> None:
+    def _bind(self, meter: "Meter", words: tuple[str, str, str], bounds: Sequence[float]) -> None:
         name, unit, description = words
         self._record = meter.create_histogram(
             name,
@@ -172,8 +172,8 @@ class Histogram:
 def gauge(name: str, unit: str, description: str, reading: Reading) -> None:
     """Report the values of *reading* whenever metrics are sent."""
 
-    def bind(meter: Meter) -> None:
-        def observe(_options: CallbackOptions) -> Iterable[Observation]:
+    def bind(meter: "Meter") -> None:
+        def observe(_options: "CallbackOptions") -> "Iterable[Observation]":
             from opentelemetry.metrics import Observation
 
             return [Observation(value, attributes) for value, attributes in reading()]
@@ -195,7 +195,7 @@ SECONDS: Final = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.
 """Bounds for lengths of time in seconds."""
 
 
-def start(service: str, instance: str, endpoint: str) -> Telemetry:
+def start(service: str, instance: str, endpoint: str) -> "Telemetry":
     """Send traces and metrics of *instance* (`s1`) of *service* (`orb-server`) to *endpoint*.
 
     With an empty *endpoint* nothing is made. Raises InvalidInput if it is no address, the
@@ -217,7 +217,7 @@ def start(service: str, instance: str, endpoint: str) -> Telemetry:
         ) from None
 
 
-def _start(service: str, instance: str, endpoint: str) -> Telemetry:
+def _start(service: str, instance: str, endpoint: str) -> "Telemetry":
     try:
         from opentelemetry.exporter.otlp.proto.grpc.metric_exporter import OTLPMetricExporter
         from opentelemetry.exporter.otlp.proto.grpc.trace_exporter import OTLPSpanExporter
@@ -255,7 +255,7 @@ def _connection(endpoint: str, signal: Signal) -> dict[str, Any]:
     }
 
 
-def _credentials(signal: Signal) -> ChannelCredentials:
+def _credentials(signal: Signal) -> "ChannelCredentials":
     """Raises OSError, but only with a private authority: without one, programs have always started
     whatever the client's files are."""
     from grpc import ssl_channel_credentials
@@ -270,8 +270,8 @@ def _credentials(signal: Signal) -> ChannelCredentials:
 
 
 def start_with(
-    service: str, instance: str, processor: SpanProcessor, reader: MetricReader
-) -> Telemetry:
+    service: str, instance: str, processor: "SpanProcessor", reader: "MetricReader"
+) -> "Telemetry":
     """Use the given exporters; tests keep the data in memory."""
     from opentelemetry.sdk.metrics import MeterProvider
     from opentelemetry.sdk.resources import Resource
@@ -289,7 +289,7 @@ def start_with(
 class Telemetry:
     """The exporters, which must be closed at the end of the program."""
 
-    def __init__(self, tracers: TracerProvider | None, meters: MeterProvider | None) -> None:
+    def __init__(self, tracers: "TracerProvider | None", meters: "MeterProvider | None") -> None:
         self._tracers = tracers
         self._meters = meters
 
@@ -317,13 +317,13 @@ class _State:
         self._meter: Meter | None = None
         self._instruments: list[Callable[[Meter], None]] = []
 
-    def declare(self, bind: Callable[[Meter], None]) -> None:
+    def declare(self, bind: "Callable[[Meter], None]") -> None:
         """Bind an instrument now, or as soon as there is a meter."""
         self._instruments.append(bind)
         if self._meter is not None:
             bind(self._meter)
 
-    def attach(self, meter: Meter) -> None:
+    def attach(self, meter: "Meter") -> None:
         """Use *meter* from now on."""
         self._meter = meter
         for bind in self._instruments:
@@ -356,7 +356,7 @@ class _Untraced:
 
 
 class _Traced:
-    def __init__(self, started: OtelSpan) -> None:
+    def __init__(self, started: "OtelSpan") -> None:
         self._started = started
 
     @property
@@ -368,7 +368,7 @@ class _Traced:
         self._started.set_attributes(attributes)
 
 
-def _context(parent: str) -> Context | None:
+def _context(parent: str) -> "Context | None":
     """The context of a traceparent; None if it is empty or malformed."""
     match = _TRACEPARENT.fullmatch(parent)
     if match is None:

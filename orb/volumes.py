@@ -88,7 +88,7 @@ def nameless(replica: ReplicaKey, folder: str) -> str:
     return f"{replica.service}.{replica.number}.{words}-{mark}"
 
 
-def own_data(service: ServiceSpec) -> str:
+def own_data(service: "ServiceSpec") -> str:
     """A message that replicas of the service write to different volumes of one name; empty if none
     does."""
     mounts = service.task.container.mounts

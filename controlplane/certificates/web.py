@@ -2,7 +2,6 @@
 
 import asyncio
 import http.client
-import ssl
 import threading
 import urllib.error
 import urllib.request
@@ -13,6 +12,7 @@ from pathlib import Path
 from typing import Final, Protocol
 
 from orb.clock import Clock
+from orb.machine_cas import client_context
 
 ASK_SECONDS: Final = 15.0
 """The timeout for the connection, and for each part of the answer."""
@@ -124,11 +124,9 @@ async def off_the_loop[T](work: Callable[[], T]) -> T:
 def _opener(ca: Path | None) -> urllib.request.OpenerDirector:
     """An opener that returns every response: no redirects, no exceptions for error statuses."""
     try:
-        context = ssl.create_default_context(cafile=None if ca is None else str(ca))
+        context = client_context(ca)
     except OSError as error:
         raise Unreachable(f"the file in `acme-ca` ({ca}) cannot be used: {error}") from error
-    # Since Python 3.13 it refuses a CA as `openssl req -x509` makes it, which curl accepts.
-    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     opener = urllib.request.OpenerDirector()
     opener.add_handler(urllib.request.ProxyHandler())
     opener.add_handler(urllib.request.HTTPSHandler(context=context))

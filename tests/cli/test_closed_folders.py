@@ -57,3 +57,10 @@ def test_init_keeps_the_context_of_another_cluster(
     result = orbctl("init", str(tmp_path / "new"), "--server", "s1=127.0.0.1")
     assert contexts.load("orb") == other
     assert "Permission denied" in result.stderr
+
+
+@pytest.mark.parametrize(
+    "words", [("apply",), ("context", "add", "c", "--server", "127.0.0.1:1", "--certs")]
+)
+def test_an_argument_in_a_closed_folder_is_not_called_missing(orbctl, closed, words):
+    assert "Permission denied" in orbctl(*words, str(closed / "sub")).stderr

@@ -1,9 +1,10 @@
 import datetime as dt
 import re
-import zoneinfo
+from importlib.resources import files
 
 import pytest
 
+from orb import time_zones
 from orb.cron import parse
 from orb.errors import InvalidInput
 from orb.ids import Millis
@@ -64,12 +65,31 @@ def test_a_range_that_ends_on_sunday_is_refused_with_one_that_works(days: str) -
     assert parse("0 8 * * 6-7").weekdays == {6, 0}
 
 
-def test_time_zones_are_known_on_a_machine_that_has_none() -> None:
-    zoneinfo.reset_tzpath([])
-    zoneinfo.ZoneInfo.clear_cache()
-    try:
-        found = last("0 8 * * *", "2026-01-10T20:00", "US/Eastern")
-    finally:
-        zoneinfo.reset_tzpath()
+@pytest.fixture
+def zones(tmp_path, monkeypatch):
+    """The empty folder of the system's time zones."""
+    monkeypatch.setattr(time_zones, "FOLDERS", (str(tmp_path),))
+    monkeypatch.delenv("PYTHONTZPATH", raising=False)
+    time_zones.zone_named.cache_clear()
+    yield tmp_path
+    time_zones.zone_named.cache_clear()
 
+
+@pytest.mark.usefixtures("zones")
+def test_time_zones_are_known_on_a_machine_that_has_none() -> None:
+    found = last("0 8 * * *", "2026-01-10T20:00", "US/Eastern")
     assert found == last("0 13 * * *", "2026-01-10T20:00")
+
+
+@pytest.mark.parametrize("name", ["localtime", "Cuba"])
+def test_the_time_zones_of_the_system_come_first(zones, name):
+    (zones / name).write_bytes((files("tzdata") / "zoneinfo/Europe/Oslo").read_bytes())
+    assert last("0 8 * * *", "2026-01-10T20:00", name) == last("0 7 * * *", "2026-01-10T20:00")
+
+
+@pytest.mark.parametrize(
+    "name", ["/usr/share/zoneinfo/UTC", "../zoneinfo/UTC", "Europe", "zone.tab", "a\0", "a" * 300]
+)
+def test_only_names_of_zones_are_read(name):
+    with pytest.raises(InvalidInput, match="is not a known time zone"):
+        parse("0 8 * * *", name)
