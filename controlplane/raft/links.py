@@ -31,6 +31,8 @@ TCP_NOTSENT_LOWAT: Final = 25
 """The option of Linux for that limit. Some builds of Python, such as conda's, lack its name."""
 
 CONNECT_WITHIN_S: Final = 3.0
+NEXT_ADDRESS_S: Final = 0.25
+"""After this time, the next IP address of a name is tried too: a firewall may drop only IPv6."""
 
 RETRY_FIRST_S: Final = 0.05
 RETRY_MAX_S: Final = 1.0
@@ -162,6 +164,7 @@ class Link:
                 port,
                 ssl=self._context,
                 ssl_handshake_timeout=HANDSHAKE_WITHIN_S,
+                happy_eyeballs_delay=NEXT_ADDRESS_S,
             )
         if address not in self.addresses:  # they have changed meanwhile
             transport.abort()

@@ -20,6 +20,12 @@ ACCEPT_AGAIN_S: Final = 0.1
 async def listen(address: str, backlog: int) -> list[socket.socket]:
     """Sockets that listen at *address* (host:port). Raises OSError if it cannot be bound."""
     host, port = split_address(address)
+    if host == "::" and socket.has_dualstack_ipv6():  # with IPv4, like the port for clients
+        both = socket.create_server(
+            (host, port), family=socket.AF_INET6, backlog=backlog, dualstack_ipv6=True
+        )
+        both.setblocking(False)  # noqa: FBT003 - it takes no keyword
+        return [both]
     # asyncio resolves all addresses of *host*; its own accept loop would have no limit.
     loop = asyncio.get_running_loop()
     bound = await loop.create_server(asyncio.Protocol, host, port, start_serving=False)
