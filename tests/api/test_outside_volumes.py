@@ -183,7 +183,14 @@ def test_a_return_to_its_data_in_a_named_volume_is_not_warned_of() -> None:
 async def test_apply_answers_although_its_rehearsal_is_slow_or_fails(
     trouble: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    def until_late(*given):
+        is_set = given[-1]
+        is_set.__self__.wait()
+        return play(*given)
+
     monkeypatch.setattr(outside_volumes, "REHEARSAL_S", 60)
+    if trouble == "REHEARSAL_S":  # a quick thread could end before even this limit is noticed
+        monkeypatch.setattr(outside_volumes, "play", until_late)
     if trouble:
         monkeypatch.setattr(outside_volumes, trouble, 0)
     server = Server(left_on(Real(), "n3"))
