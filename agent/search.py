@@ -108,4 +108,4 @@ async def _found(request: bytes) -> AsyncGenerator[pb.LogChunk]:
     finally:
         with contextlib.suppress(ProcessLookupError):  # the rest of its group may still run
             os.killpg(program.pid, signal.SIGKILL)
-        await program.communicate()  # `wait` never returns while unread matches fill the pipe
+        await program.communicate()  # the pipe stays open while it has unread matches

@@ -10,6 +10,8 @@ from agent.runtime.base import RuntimeFailure
 
 PATHS: Final = "/usr/local/sbin:/usr/sbin:/sbin:/usr/local/bin:/usr/bin:/bin"
 """The folders of the machine's programs."""
+PIPES_SECONDS: Final = 0.5
+"""How long the pipes of a killed program are read."""
 
 
 def with_system_folders(path: str) -> str:
@@ -40,7 +42,11 @@ async def run_program(words: Sequence[str], seconds: float, text: str = "") -> t
 
 
 async def kill_program(program: Process) -> None:
-    """Kill a program, which may have just ended by itself, and wait for its end."""
+    """Kill a program, which may have just ended by itself, and wait for its end. Its pipes are
+    closed then, unless a child holds them."""
     with contextlib.suppress(ProcessLookupError):
         program.kill()
     await program.wait()
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(PIPES_SECONDS):
+            await program.communicate(b"" if program.stdin else None)

@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from agent.runtime.base import RuntimeFailure
+from agent.runtime.processes.terminal import run_piped
 from agent.runtime.programs import kill_program, run_program
 
 
@@ -33,3 +34,19 @@ async def test_a_missing_program_is_named() -> None:
 async def test_a_program_that_does_not_end_in_time_is_named() -> None:
     with pytest.raises(RuntimeFailure, match=r"^`tail` did not end within 0 s$"):
         await run_program(("tail", "-f", "/dev/null"), 0)
+
+
+@pytest.mark.slow
+async def test_the_pipes_of_a_killed_program_are_closed():
+    pipe = asyncio.subprocess.PIPE
+    program = await asyncio.create_subprocess_exec("cat", stdin=pipe, stdout=pipe, stderr=pipe)
+    await kill_program(program)
+    assert (program.stdout.at_eof(), program.stderr.at_eof()) == (True, True)
+    assert program.stdin.is_closing()
+
+
+@pytest.mark.slow
+async def test_the_pipes_of_an_ended_command_are_closed():
+    command = await run_piped(("cat",), stdin=True)
+    await command.close()
+    assert command._transport.is_closing()

@@ -30,7 +30,14 @@ _Chunk = tuple[str, bytes] | None
 class _Pipes(asyncio.subprocess.SubprocessStreamProtocol):
     """Drops the output that is no longer wanted."""
 
-    is_wanted = True
+    def __init__(self, limit: int, loop: asyncio.AbstractEventLoop) -> None:
+        super().__init__(limit, loop)
+        self.is_wanted, self.closed = True, asyncio.Event()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        """The command has ended, and all of its pipes are closed."""
+        super().connection_lost(exc)
+        self.closed.set()
 
     def pipe_data_received(self, fd: int, data: bytes | str) -> None:
         """Keep output for its reader."""
@@ -174,7 +181,7 @@ class PipedCommand:
             await self.wait()
 
         async def has_ended() -> None:
-            while self._process.returncode is None:  # noqa: ASYNC110 - `wait` waits for the pipes too
+            while self._process.returncode is None:  # noqa: ASYNC110 - `wait` may wait for the pipes
                 await asyncio.sleep(DRAIN_SECONDS)
             await asyncio.sleep(DRAIN_SECONDS)
 
@@ -193,7 +200,10 @@ class PipedCommand:
             pipe = self._transport.get_pipe_transport(number)
             if isinstance(pipe, asyncio.ReadTransport):
                 pipe.resume_reading()
+        was_running = self._process.returncode is None
         await end(self._process)
+        if was_running:  # its exit is told before that of its pipes
+            await run_until_first_ends(self._pipes.closed.wait(), asyncio.sleep(DRAIN_SECONDS))
 
     async def discard(self) -> None:
         """End the command, and close its pipes even if a child that it left behind holds them."""
