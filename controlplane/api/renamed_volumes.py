@@ -91,7 +91,7 @@ def _after_trial(state: State, app: AppKey, key: str, name: str, used: Container
     is_free = _is_key(name) and name not in used
     other = name if is_free else f"volume-{sha256(name.encode()).hexdigest()[:12]}"
     left, moved = (state.left_on.get(f"{'.'.join((*app, one))}/1", {}) for one in (key, other))
-    if not left or other in used or (not moved and _is_of_another_app(state, app, name)):
+    if not left or other in used or (not moved and state.left_on.get(f"name:{name}/1")):
         return ""  # the data under the key may be this app's copy of the named volume
     nodes = state.left_on.get(f"name:{name}/1") or nodes_by_outside_volume(state, {name}).get(name)
     return other if nodes and left.keys().isdisjoint(nodes) else ""

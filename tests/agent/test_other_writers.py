@@ -122,6 +122,7 @@ def test_a_database_waits_for_compose_on_a_volume_that_orb_has_named(mount, key)
     assert not refused(mount, Image="backup", **theirs)
     shells = theirs | {"command": ("sh", "-c", "exec db"), "Cmd": ["sh", "-c", "backup"]}
     assert (refused(mount, **shells), bool(refused(mount, Labels=COMPOSE, **shells))) == ("", True)
+    assert refused(mount, **shells | {"Cmd": ["sh", "-c", "exec db"]}), "the task's own command"
     assert not refused(mount, Labels={LABEL_CLUSTER: "cluster"}, **theirs)
     assert not refused(mount, Mounts=[MOUNTED | {"Name": name, "RW": False}])
 

@@ -311,3 +311,24 @@ def test_after_any_trial_each_service_reaches_the_data_of_compose(seed):
         for _ in range(2):
             assert release(toy, *moved) == ()
             assert {service: toy.where(f"{service}/1") for service in homes} == homes
+
+
+@pytest.mark.parametrize("volume", [NAMED, EXTERNAL])
+def test_a_backup_of_another_app_does_not_keep_a_database_at_its_trial(volume):
+    toy = after_a_trial()
+    release(toy, using("backup", EXTERNAL), name="tools")
+    apply(toy, volume)
+    assert toy.where("db/1") == ["n3"]
+
+
+@pytest.mark.parametrize("is_first", [True, False])
+def test_a_running_app_with_another_copy_does_not_draw_a_database_away(is_first):
+    toy, db = left_on(Real(), "n3"), using("db", NAMED)
+    release(toy, on(db, "node.hostname == n2"))
+    staging = on(using("copy", NAMED), "node.hostname == n3")
+    if is_first:
+        release(toy, staging, name="staging")
+    down(toy)
+    release(toy, on(staging, "node.hostname == n3", "node.hostname != n1"), name="staging")
+    release(toy, on(db, "node.hostname != n3"))
+    assert toy.where("db/1") == ["n2"]

@@ -160,7 +160,9 @@ class OtherWriters:
         image = await self._images.brings(other["Image"])
         theirs = _program(image, config.get("Entrypoint") or (), config.get("Cmd") or ())
         entrypoint = image.program[0] if ours.entrypoint is None else ours.entrypoint
-        return theirs not in tools and theirs == _program(image, entrypoint, ours.command or ())
+        is_copy = bool(ours.command) and tuple(config.get("Cmd") or ()) == ours.command
+        is_tool = theirs in tools and not is_copy
+        return not is_tool and theirs == _program(image, entrypoint, ours.command or ())
 
     async def _writes_to(self, theirs: Mapping[str, Any], mount: Mount, own: str | None) -> bool:
         """Whether a listed mount may change the data of *mount*. Compose has a volume with an
