@@ -18,7 +18,8 @@ SERVICES_SHOWN_MAX: Final = 12
 """With more services than this, only those with something to report are shown."""
 START_MS: Final = 5_000
 """A replica that started more recently is still starting, not in trouble."""
-_NUMBERS: Final = re.compile(r"\d+")
+_NUMBERS: Final = re.compile(r"(?<!step )\b\d+")
+"""Those that change all the time, such as seconds. A new step is news."""
 _ENDED: Final = frozenset({"stopped", "failed", "lost"})
 _ORDER: Final = ("pending", "assigned", "preparing", "starting", "running", "stopping")
 

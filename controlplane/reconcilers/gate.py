@@ -62,7 +62,8 @@ def judge_view(view: View, service: Service) -> Verdict:
     if lately.worse or in_step <= in_window:
         return lately
     whole = judge(service, view.step_traffic, good, baseline)
-    return replace(whole, is_doubtful=whole.is_doubtful or lately.is_doubtful)
+    is_doubtful = whole.is_doubtful or (lately.is_doubtful and not whole.worse)
+    return replace(whole, is_doubtful=is_doubtful)
 
 
 def _to_compare_with(state: State, service: Service) -> Collection[int]:
@@ -95,13 +96,13 @@ def judge(
     is_shared_step = bool(new.peaks) and weight_of(service) < WHOLE
     if old.requests < max(1, gate.min_requests) and not is_shared_step:
         old = Measured()
-    found: list[Finding] = []
+    mine, theirs = _unexpired(new), _unexpired(old)
+    found, looks_bad = [*_errors(gate, mine, theirs), *_slowness(gate, mine, theirs)], False
     if new.requests < max(1, gate.min_requests):
+        found, looks_bad = [], any(odds < DOUBTFUL for odds, _ in found)  # worth a longer wait
         few = f"{new.requests} of the {gate.min_requests} requests that the gate needs"
         basis = f"by health checks only: there were {few}"
     else:
-        mine, theirs = _unexpired(new), _unexpired(old)
-        found += [*_errors(gate, mine, theirs), *_slowness(gate, mine, theirs)]
         # Otherwise a service with long polls could never be added.
         if baseline is not None or new.expired.calls == new.requests:
             found += _expired(gate, new, usual)
@@ -115,7 +116,7 @@ def judge(
         found += [*_dropped(gate, new, old, least), *_hung(gate, new, old, weight, least)]
     return Verdict(
         worse=next((what for odds, what in found if odds < SURE), ""),
-        is_doubtful=any(SURE <= odds < DOUBTFUL for odds, _ in found),
+        is_doubtful=looks_bad or any(SURE <= odds < DOUBTFUL for odds, _ in found),
         basis=basis,
     )
 

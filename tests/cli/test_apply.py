@@ -965,3 +965,10 @@ def test_a_service_that_a_restore_brings_back_has_not_stopped(
         "  1 replica still stopping\n",
         "warning: scaled up or restored meanwhile: web\n",
     )
+
+
+def test_a_pipe_is_told_each_step_but_no_countdown(monkeypatch):
+    phases = iter(["step 1 of 12, 20 s", "step 1 of 12, 19 s", "step 10 of 12, 20 s"])
+    monkeypatch.setattr("cli.progress._phase", lambda *_: f" {next(phases)}")
+    news = News()
+    assert [len(list(news.of(a_picture()))) for _ in range(3)] == [1, 0, 1]

@@ -46,10 +46,12 @@ def test_without_limits_nothing_is_looked_at() -> None:
     assert judge(gated(errors=None), traffic, OLD) == Verdict(basis="by health")
 
 
-def test_too_few_requests_say_nothing_and_that_is_said() -> None:
-    traffic = {(WEB, 1): measured(1_000), (WEB, 2): measured(12, 12)}
-    assert judge(gated(), traffic, OLD) == Verdict(
-        basis="by health checks only: there were 12 of the 100 requests that the gate needs"
+@pytest.mark.parametrize(("errors", "slow"), [(0, 0), (12, 0), (0, 12)])
+def test_too_few_requests_decide_nothing_but_bad_ones_leave_a_doubt(errors, slow) -> None:
+    traffic = {(WEB, 1): measured(1_000), (WEB, 2): measured(12, errors, slow=slow)}
+    assert judge(gated(p99_ms=400), traffic, OLD) == Verdict(
+        is_doubtful=bool(errors or slow),
+        basis="by health checks only: there were 12 of the 100 requests that the gate needs",
     )
 
 

@@ -184,11 +184,14 @@ def test_a_new_leader_measures_a_step_anew_but_no_rollout_waits_for_ever(
     assert (over.at - reached.at) // 1_000 == bakes
 
 
-def test_with_too_few_requests_health_alone_decides_and_that_is_said() -> None:
+@pytest.mark.parametrize(("errors", "more_seconds"), [(0, 0), (7, 40)])
+def test_with_too_few_requests_health_alone_decides_and_that_is_said(errors, more_seconds) -> None:
     toy = a_toy()
     toy.apply_app(web("app:v2"))
-    toy.traffic = {(WEB, 2): Measured(requests=7, errors=7)}
+    toy.traffic = {(WEB, 2): Measured(requests=7, errors=errors)}
     toy.run(30)
+    assert toy.state.services[WEB].rollout.step == (0 if errors else 1)
+    toy.run(more_seconds)
     assert toy.state.services[WEB].rollout.judged == (
         "by health checks only: there were 7 of the 100 requests that the gate needs"
     )
