@@ -37,16 +37,23 @@ async def test_a_program_that_does_not_end_in_time_is_named() -> None:
 
 
 @pytest.mark.slow
-async def test_the_pipes_of_a_killed_program_are_closed():
+async def test_the_pipes_of_a_killed_program_are_closed(monkeypatch):
+    monkeypatch.setattr("agent.runtime.programs.PIPES_SECONDS", 60)
     pipe = asyncio.subprocess.PIPE
-    program = await asyncio.create_subprocess_exec("cat", stdin=pipe, stdout=pipe, stderr=pipe)
+    program = await asyncio.create_subprocess_exec("yes", stdin=pipe, stdout=pipe, stderr=pipe)
+    await program.stdout.read(1)  # the rest stays unread
     await kill_program(program)
     assert (program.stdout.at_eof(), program.stderr.at_eof()) == (True, True)
     assert program.stdin.is_closing()
 
 
 @pytest.mark.slow
-async def test_the_pipes_of_an_ended_command_are_closed():
+async def test_the_pipes_of_an_ended_command_are_closed(monkeypatch):
+    async def end(process):  # it returns before the pipes have closed
+        process.kill()
+
+    monkeypatch.setattr("agent.runtime.processes.terminal.end", end)
+    monkeypatch.setattr("agent.runtime.processes.terminal.DRAIN_SECONDS", 60)
     command = await run_piped(("cat",), stdin=True)
     await command.close()
     assert command._transport.is_closing()

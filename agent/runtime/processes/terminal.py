@@ -24,6 +24,7 @@ END_SECONDS: Final = 1.0
 GUARD_SECONDS: Final = 0.25
 """How often a command that awaits more input is checked for detached jobs."""
 
+_PROCESS: Final = -1
 _Chunk = tuple[str, bytes] | None
 
 
@@ -33,11 +34,18 @@ class _Pipes(asyncio.subprocess.SubprocessStreamProtocol):
     def __init__(self, limit: int, loop: asyncio.AbstractEventLoop) -> None:
         super().__init__(limit, loop)
         self.is_wanted, self.closed = True, asyncio.Event()
+        self._open = {_PROCESS, 1, 2}
+        """What has not ended yet: the process, and the descriptors of its output."""
 
-    def connection_lost(self, exc: Exception | None) -> None:
-        """The command has ended, and all of its pipes are closed."""
-        super().connection_lost(exc)
-        self.closed.set()
+    def process_exited(self) -> None:
+        """Note the end of the command."""
+        super().process_exited()
+        self._note_end(_PROCESS)
+
+    def _note_end(self, part: int) -> None:
+        self._open.discard(part)
+        if not self._open:
+            self.closed.set()
 
     def pipe_data_received(self, fd: int, data: bytes | str) -> None:
         """Keep output for its reader."""
@@ -47,6 +55,7 @@ class _Pipes(asyncio.subprocess.SubprocessStreamProtocol):
     def pipe_connection_lost(self, fd: int, exc: Exception | None) -> None:
         """A command need not read all of its input; asyncio would log that as an error."""
         super().pipe_connection_lost(fd, exc if fd else None)
+        self._note_end(fd)
 
 
 async def run_piped(
