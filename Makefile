@@ -34,6 +34,8 @@ $(VENV)/bin/pip:
 	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --upgrade 'pip>=26.3'
 
 $(VENV)/.installed: pyproject.toml | $(VENV)/bin/pip
+	@$(BIN)/python -c 'import sys; sys.exit(sys.version_info < (3, 15))' || \
+	  { echo "$(VENV) was made with an older Python, and Orb needs 3.15: delete that folder and try again"; exit 1; }
 	@echo "Installing Orb into $(VENV) …"
 	@$(BIN)/pip install --quiet --disable-pip-version-check --editable '.[all]'
 	@touch $@
