@@ -18,8 +18,7 @@ SERVICES_SHOWN_MAX: Final = 12
 """With more services than this, only those with something to report are shown."""
 START_MS: Final = 5_000
 """A replica that started more recently is still starting, not in trouble."""
-_NUMBERS: Final = re.compile(r"(?<!step )\b\d+")
-"""Those that change all the time, such as seconds. A new step is news."""
+_NUMBERS: Final = re.compile(r"\d+")
 _ENDED: Final = frozenset({"stopped", "failed", "lost"})
 _ORDER: Final = ("pending", "assigned", "preparing", "starting", "running", "stopping")
 
@@ -76,7 +75,8 @@ class News:
         for view in known.services or ():
             new, phase = _new(known, view), _phase(known, view)
             told = click.unstyle(_replica_counts(view)) + (f", {new}" if new else "")
-            shape = told + _NUMBERS.sub("", phase)
+            step = rollout.step if (rollout := known.rollout(view.name)) else 0
+            shape = told + _NUMBERS.sub("", phase) + (f" {step}" if step else "")
             is_one_of_many = len(known.services or ()) > SERVICES_SHOWN_MAX
             if is_one_of_many and view.name not in self._progress and _has_no_news(known, view):
                 continue

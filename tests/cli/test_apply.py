@@ -967,8 +967,7 @@ def test_a_service_that_a_restore_brings_back_has_not_stopped(
     )
 
 
-def test_a_pipe_is_told_each_step_but_no_countdown(monkeypatch):
-    phases = iter(["step 1 of 12, 20 s", "step 1 of 12, 19 s", "step 10 of 12, 20 s"])
-    monkeypatch.setattr("cli.progress._phase", lambda *_: f" {next(phases)}")
-    news = News()
-    assert [len(list(news.of(a_picture()))) for _ in range(3)] == [1, 0, 1]
+def test_a_pipe_is_told_each_step_but_no_countdown():
+    news, phases = News(), [(1, "another 20 s"), (1, "another 19 s"), (2, "another 20 s")]
+    views = (replace(a_rollout(0, phase), step=step) for step, phase in phases)
+    assert [len(list(news.of(a_picture(view)))) for view in views] == [1, 0, 1]
