@@ -16,6 +16,7 @@ from threading import Lock
 from typing import Final
 
 from agent.runtime.lookups import Lookups
+from orb.config_kinds import ip_in
 from orb.durable_files import write_durably
 from orb.logs import Logger
 
@@ -97,7 +98,7 @@ class ServerNames:
             if isinstance(error, OSError) and error.errno in _NO_ANSWER:
                 return False
             places = []
-        self._keep(host, tuple(dict.fromkeys(_ip_in(place[4]) for place in places)))
+        self._keep(host, tuple(dict.fromkeys(ip_in(place[4]) for place in places)))
         return True
 
     def _keep(self, host: str, ips: tuple[str, ...]) -> None:
@@ -113,11 +114,6 @@ class ServerNames:
 def host_of(address: str) -> str:
     """The host in `host:port` or `[ipv6]:port`."""
     return address.rpartition(":")[0].strip("[]")
-
-
-def _ip_in(place: tuple[object, ...]) -> str:
-    ip, _, *rest = place
-    return f"{ip}%{rest[-1]}" if rest and rest[-1] else str(ip)  # a link-local one has a scope
 
 
 def _is_name(host: str) -> bool:

@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 
 from cli.contexts import Context
 from orb.certificate_files import is_signed_by
+from orb.config_kinds import ip_in
 from orb.errors import InvalidInput
 from orb.tls import HAS_EXPIRED, SERVER_DNS_NAME, Credentials, out_of_date, validity
 from orb.tls_renewal import STOP_SERVERS_FIRST
@@ -128,7 +129,7 @@ async def _probe(address: str, tls: ssl.SSLContext, refused: Finding) -> Finding
             loop = asyncio.get_running_loop()
             places = await loop.getaddrinfo(host.strip("[]"), None, type=socket.SOCK_STREAM)
             is_found = True
-            reader, writer = await _connect([_ip_in(one[4]) for one in places], int(port), tls)
+            reader, writer = await _connect([ip_in(one[4]) for one in places], int(port), tls)
             try:
                 has_answered = await _answers(reader)
             finally:
@@ -151,11 +152,6 @@ async def _probe(address: str, tls: ssl.SSLContext, refused: Finding) -> Finding
     if not has_answered:
         return refused
     return Finding("it is reachable, but did not answer in time")
-
-
-def _ip_in(place: tuple[object, ...]) -> str:
-    """The IP address, with the scope of a link-local one."""
-    return f"{place[0]}%{place[3]}" if len(place) == 4 and place[3] else str(place[0])
 
 
 async def _connect(

@@ -215,3 +215,8 @@ SERVERS: Final[Kind[tuple[Address, ...]]] = Kind(
 """The servers, with their ports for orbctl and agents."""
 WORDS: Final[Kind[tuple[str, ...]]] = Kind("WORD,…", _words, repeatable=True)
 SWITCH: Final[Kind[bool]] = Kind("", _boolean, is_switch=True)
+
+
+def ip_in(place: tuple[object, ...]) -> str:
+    """The IP address in the address of a socket, with the scope of a link-local one."""
+    return f"{place[0]}%{place[3]}" if len(place) == 4 and place[3] else str(place[0])

@@ -583,3 +583,15 @@ def test_a_name_is_looked_up_once_and_a_lost_one_hides_no_other_remedy(
     context = Context(name="c", servers=("gone:1", f"s1:{port}"), certificates=tmp_path / "ann")
     remedy = asyncio.run(diagnose(context)).remedy
     assert (remedy, sorted(asked)) == (CHECK_CONTEXT, ["gone", "s1"])
+
+
+def test_a_link_local_server_is_tried_in_its_scope(certificates, monkeypatch):
+    async def connect(ip, **_):
+        tried.append(ip)
+        raise ConnectionRefusedError
+
+    tried, folder = [], certificates["user"].ca.parent
+    monkeypatch.setattr(asyncio, "open_connection", connect)
+    monkeypatch.setattr("cli.diagnose.PROBE_S", 30)
+    asyncio.run(diagnose(Context(name="c", servers=("[fe80::1%1]:1",), certificates=folder)))
+    assert tried == ["fe80::1%1"]
