@@ -162,3 +162,9 @@ def test_a_lack_of_files_does_not_make_the_address_of_a_router_ours(monkeypatch)
         patch.setattr("socket.socket", no_socket)
         assert problem() == ""
     assert problem() == ""
+
+
+def test_an_address_in_doubt_does_not_make_the_agent_start_again(monkeypatch):
+    monkeypatch.setattr("agent.changed_address._can_tell", lambda: False)
+    with pytest.raises(IndexError):  # all looks are used up
+        asyncio.run(Machine(OLD, NEW, NEW, NEW).until_changed())

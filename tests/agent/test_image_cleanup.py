@@ -292,3 +292,21 @@ def test_the_digest_of_an_image_that_was_also_sent_goes_last(tmp_path):
         assert removed == [bench.old, bench.new, pin]
 
     story(Bench(tmp_path, needed=set()), tell)
+
+
+def test_a_digest_with_a_further_name_goes_before_the_others(tmp_path):
+    pins, removed = [f"{name}/app@sha256:{'a' * 64}" for name in "ab"], []
+
+    async def remove(pin, *_):
+        removed.append(pin)
+
+    async def tell(bench):
+        bench.needed.update({bench.old, bench.new})
+        bench.store.remove = remove
+        bench.cleanup.further_names = lambda pin: ["app:stable"] * (pin == pins[1])
+        for pin in pins:
+            bench.ledger.brought(pin, pin, Millis(0))
+        await bench.cleanup.clean()
+        assert removed == pins[::-1]
+
+    story(Bench(tmp_path, needed=set()), tell)

@@ -10,7 +10,7 @@ import docker.errors
 import pytest
 
 from agent.runtime.base import RuntimeFailure
-from agent.runtime.containers.body import LABEL_CLUSTER, LABEL_OWNER, LABEL_TASK, Owner
+from agent.runtime.containers.body import LABEL_CLUSTER, LABEL_OWNER, LABEL_TASK, Owner, own_volumes
 from agent.runtime.containers.images import Images
 from agent.runtime.containers.other_writers import OtherWriters
 from orb.spec import Mount, MountKind, VolumeSpec
@@ -49,7 +49,13 @@ class Beside(Left):
         if call.__name__ == "containers":
             states = options["filters"]["status"] if options.get("all") else ["running"]
             listed = (one | {"State": one.get("ListedAs", "running")} for one in self.containers)
-            return [one for one in listed if one["State"] in states]
+            names = options["filters"].get("volume")
+            having = (
+                one
+                for one in listed
+                if names is None or any(mount.get("Name") in names for mount in one["Mounts"])
+            )
+            return [one for one in having if one["State"] in states]
         if call.__name__ == "inspect_container" and "Fails" in self.containers[0]:
             raise self.containers[0]["Fails"]
         if call.__name__ == "inspect_volume" and given != ("shop_data",):
@@ -243,3 +249,20 @@ def test_a_committed_copy_of_a_task_is_another_writer() -> None:
         "data; `docker stop shop-db-1 && docker rm shop-db-1` there ends it, the data stays"
     )
     assert not refused(BIND, Image="app:debug", Labels=labels)
+
+
+def test_a_volume_of_orb_does_not_hide_the_writer_of_a_bound_folder():
+    below = replace(BIND, target="/data/db")
+    theirs = {"Mounts": [BOUND | {"Destination": "/data/db"}], "Env": ["PGDATA=/data/db"]}
+    assert "still writes to /srv/db" in refused(below, **theirs)
+
+
+def test_a_volume_is_found_under_the_name_that_it_has_kept():
+    def names(app):
+        return replace(own_volumes(OWNER, app), name=lambda _: "kept")
+
+    found = {"Image": "app", "Labels": {}, "HostConfig": {}, "State": {"Running": True}}
+    engine = Beside(IMAGE | found | {"Mounts": [WRITTEN | {"Name": "kept"}]}, None)
+    task = an_assignment(spec=a_task_spec(image="app:v1", mounts=(a_volume(),)))
+    with pytest.raises(RuntimeFailure, match="still writes to kept"):
+        asyncio.run(OtherWriters(engine, OWNER, Images(engine), names).refuse(task, ("/data",)))

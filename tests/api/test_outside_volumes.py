@@ -1,6 +1,7 @@
 """A service that names a volume of Compose starts with its data, or `apply` says why not."""
 
 from dataclasses import replace
+from hashlib import sha256
 from random import Random
 
 import pytest
@@ -19,7 +20,7 @@ from orb.v1 import control_pb2 as pb
 from orb.v1 import types_pb2
 from orb.wire import to_message
 from tests.api.test_majorities import Server, warnings
-from tests.factories import a_service_spec, a_task_spec, an_app_spec
+from tests.factories import a_service_key, a_service_spec, a_task_spec, an_app_spec
 from tests.reconcilers.test_joiners import Real
 from tests.reconcilers.test_left_folders import down
 
@@ -332,3 +333,19 @@ def test_a_running_app_with_another_copy_does_not_draw_a_database_away(is_first)
     release(toy, on(staging, "node.hostname == n3", "node.hostname != n1"), name="staging")
     release(toy, on(db, "node.hostname != n3"))
     assert toy.where("db/1") == ["n2"]
+
+
+def test_a_database_stays_at_its_trial_if_the_data_was_copied_there():
+    toy = left_on(after_a_trial(), "n1")
+    apply(toy, NAMED)
+    assert toy.where("db/1") == ["n1"]
+    (mount,) = toy.state.services[a_service_key("db")].spec.task.container.mounts
+    assert mount.source == "data"
+
+
+def test_the_key_after_a_trial_is_never_that_of_another_volume():
+    toy = after_a_trial()
+    keys = ("shop_data", f"volume-{sha256(b'shop_data').hexdigest()[:12]}")
+    release(toy, using("db", NAMED), using("web", *(VolumeSpec(name=key) for key in keys)))
+    (mount,) = toy.state.services[a_service_key("db")].spec.task.container.mounts
+    assert mount.source not in keys

@@ -33,5 +33,6 @@ def test_it_leaves_the_utf8_mode_only_for_another_encoding(
     monkeypatch.setattr("locale.getencoding", lambda: encoding)
     monkeypatch.setattr("os.execv", lambda _, given: started.append(given))
     monkeypatch.setattr("os.environ", {"PYTHONUTF8": variable} if variable else {})
-    start._use_encoding_of_locale()
+    monkeypatch.setattr("cli.main.main", lambda: None)
+    start.main()
     assert started == [[sys.executable, "-Xutf8=0", *words]] * starts_again

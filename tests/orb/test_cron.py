@@ -71,8 +71,10 @@ def zones(tmp_path, monkeypatch):
     monkeypatch.setattr(time_zones, "FOLDERS", (str(tmp_path),))
     monkeypatch.delenv("PYTHONTZPATH", raising=False)
     time_zones.zone_named.cache_clear()
+    parse.cache_clear()
     yield tmp_path
     time_zones.zone_named.cache_clear()
+    parse.cache_clear()
 
 
 @pytest.mark.usefixtures("zones")
@@ -93,3 +95,9 @@ def test_the_time_zones_of_the_system_come_first(zones, name):
 def test_only_names_of_zones_are_read(name):
     with pytest.raises(InvalidInput, match="is not a known time zone"):
         parse("0 8 * * *", name)
+
+
+def test_the_variable_of_python_replaces_the_folders_of_the_system(zones, monkeypatch):
+    (zones / "Cuba").write_bytes((files("tzdata") / "zoneinfo/Europe/Oslo").read_bytes())
+    monkeypatch.setenv("PYTHONTZPATH", "")
+    assert last("0 8 * * *", "2020-01-10T20:00", "Cuba") == last("0 13 * * *", "2020-01-10T20:00")

@@ -94,10 +94,8 @@ class OtherWriters:
         """The inspected containers in these *states* that have the task's program and the data of
         a *wanted* mount, each with the place of that data."""
         api = await self._engine.connect()
-        filters, name_of = (
-            {"status": list(states)},
-            self._names(assignment.replica.owner.owner).name,
-        )
+        filters = {"status": list(states)}
+        name_of = self._names(assignment.replica.owner.owner).name
         own = {one.target: name_of(one.source) for one in wanted.values() if _is_own(one)}
         if len(own) == len(wanted):  # as for most tasks: this list is short
             filters["volume"] = list(own.values())
@@ -149,7 +147,7 @@ class OtherWriters:
         self, other: Container, assignment: Assignment, tools: Collection[str]
     ) -> bool:
         """Whether an inspected container runs the program of a task, perhaps in another version.
-        *tools* count only in the same service of Compose."""
+        *tools* count only with the task's own command, or in the same service of Compose."""
         config, ours = other["Config"], assignment.spec.container
         labels = config.get("Labels") or {}
         is_namesake = labels.get(_COMPOSE_SERVICE) == assignment.replica.service
