@@ -94,15 +94,16 @@ def judge(
     usual = _NOTHING if baseline is None else _usual(service, old, baseline)
     # In a slow step the new revision may have enough requests first. The test allows for few.
     is_shared_step = bool(new.peaks) and weight_of(service) < WHOLE
+    is_few = new.requests < max(1, gate.min_requests)
+    looks_bad = is_few and any(odds < DOUBTFUL for odds, _ in _answers(gate, new, old))
     if old.requests < max(1, gate.min_requests) and not is_shared_step:
         old = Measured()
-    mine, theirs = _unexpired(new), _unexpired(old)
-    found, looks_bad = [*_errors(gate, mine, theirs), *_slowness(gate, mine, theirs)], False
-    if new.requests < max(1, gate.min_requests):
-        found, looks_bad = [], any(odds < DOUBTFUL for odds, _ in found)  # worth a longer wait
+    found: list[Finding] = []
+    if is_few:
         few = f"{new.requests} of the {gate.min_requests} requests that the gate needs"
         basis = f"by health checks only: there were {few}"
     else:
+        found += _answers(gate, new, old)
         # Otherwise a service with long polls could never be added.
         if baseline is not None or new.expired.calls == new.requests:
             found += _expired(gate, new, usual)
@@ -161,6 +162,12 @@ def _padded(seen: Measured, wide: int) -> tuple[int, ...]:
 
 Finding = tuple[float, str]
 """The probability of such a difference between equal revisions, and its description."""
+
+
+def _answers(gate: Gate, new: Measured, old: Measured) -> list[Finding]:
+    """The findings about failed and slow answers."""
+    mine, theirs = _unexpired(new), _unexpired(old)
+    return [*_errors(gate, mine, theirs), *_slowness(gate, mine, theirs)]
 
 
 def _errors(gate: Gate, new: Measured, old: Measured) -> Iterator[Finding]:

@@ -165,3 +165,8 @@ def test_five_in_a_hundred_errors_are_found_within_three_hundred_requests() -> N
         bad = sum(rng.random() < 0.05 for _ in range(300))
         found += odds(Sample(bad, 300), Sample(1, 1_200), 0.01) < SURE
     assert found >= 198
+
+
+def test_few_requests_that_fail_as_often_as_those_of_the_old_version_leave_no_doubt():
+    traffic = {(WEB, 1): measured(60, 6), (WEB, 2): measured(60, 6)}
+    assert not judge(gated(), traffic, OLD).is_doubtful
