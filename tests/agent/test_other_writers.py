@@ -69,13 +69,15 @@ def refused(
     options: Mapping[str, str] | None = None,
     command: tuple[str, ...] | None = None,
     others: tuple[Mount, ...] = (),
+    entrypoint: tuple[str, ...] | None = None,
     **changes: Any,
 ) -> str:
     """Why a task does not start beside a container with both mounts; empty if it does."""
     found = {"Image": "app:v0", "Labels": {}, "Mounts": [WRITTEN, BOUND], "HostConfig": {}}
     engine = Beside(IMAGE | found | {"State": {"Running": True}} | changes, options)
     spec = a_task_spec(image="app:v1", mounts=(mount, *others))
-    task = an_assignment(spec=replace(spec, container=replace(spec.container, command=command)))
+    container = replace(spec.container, command=command, entrypoint=entrypoint)
+    task = an_assignment(spec=replace(spec, container=container))
     try:
         asyncio.run(OtherWriters(engine, OWNER, Images(engine)).refuse(task, (data,)))
     except RuntimeFailure as failure:
@@ -266,3 +268,10 @@ def test_a_volume_is_found_under_the_name_that_it_has_kept():
     task = an_assignment(spec=a_task_spec(image="app:v1", mounts=(a_volume(),)))
     with pytest.raises(RuntimeFailure, match="still writes to kept"):
         asyncio.run(OtherWriters(engine, OWNER, Images(engine), names).refuse(task, ("/data",)))
+
+
+@pytest.mark.parametrize(("script", "is_refused"), [("/start.sh", True), ("/backup.sh", False)])
+def test_a_twin_with_its_shell_in_the_entrypoint_is_no_backup(script, is_refused):
+    name = OWNER.volume("default", "shop", "data")
+    theirs = {"Entrypoint": ["bash", script], "Cmd": None, "Mounts": [WRITTEN | {"Name": name}]}
+    assert bool(refused(a_volume(), entrypoint=("bash", "/start.sh"), **theirs)) is is_refused

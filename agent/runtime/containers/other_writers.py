@@ -158,7 +158,9 @@ class OtherWriters:
         image = await self._images.brings(other["Image"])
         theirs = _program(image, config.get("Entrypoint") or (), config.get("Cmd") or ())
         entrypoint = image.program[0] if ours.entrypoint is None else ours.entrypoint
-        is_copy = bool(ours.command) and tuple(config.get("Cmd") or ()) == ours.command
+        words = (*(ours.entrypoint or ()), *(ours.command or ()))
+        started = (*(config.get("Entrypoint") or ()), *(config.get("Cmd") or ()))
+        is_copy = bool(words) and started[-len(words) :] == words
         is_tool = theirs in tools and not is_copy
         return not is_tool and theirs == _program(image, entrypoint, ours.command or ())
 
