@@ -16,9 +16,18 @@ def new_uses(state: State, app: AppKey, spec: AppSpec) -> Iterator[tuple[Use, st
 
 
 def returning_uses(state: State, app: AppKey, spec: AppSpec) -> Iterator[tuple[Use, str]]:
-    """The same for volumes without a `name` that return to data of Orb, as after `down`."""
-    own = (one for one in _added(state, app, spec) if not one[0][1].own_name)
-    return (one for one in own if is_left(state, app, one[0]))
+    """The same for volumes that return to data of Orb, as after `down`. One with a `name` counts
+    only if its key leads to another node than that name."""
+    for use, name in _added(state, app, spec):
+        if is_left(state, app, use) and (not use[1].own_name or is_led_away(state, app, use[1])):
+            yield use, name
+
+
+def is_led_away(state: State, app: AppKey, mount: Mount) -> bool:
+    """Whether data was left under the key of a volume, and under its `name` only elsewhere."""
+    words = (f"{app.environment}.{app.app}.{mount.source}", f"name:{mount.own_name}")
+    by_key, by_name = (state.left_on.get(f"{word}/1", {}) for word in words)
+    return bool(by_key and by_name) and by_key.keys().isdisjoint(by_name)
 
 
 def _added(state: State, app: AppKey, spec: AppSpec) -> Iterator[tuple[Use, str]]:

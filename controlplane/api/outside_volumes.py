@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from controlplane.api.look import log
-from controlplane.api.new_volumes import Use, is_left, new_uses, returning_uses
+from controlplane.api.new_volumes import Use, is_led_away, is_left, new_uses, returning_uses
 from controlplane.api.nodes import listed, natural
 from controlplane.api.volume_copies import warnings_of_copies
 from controlplane.rehearse.play import Course, play
@@ -68,13 +68,7 @@ def _with_data(
 def _warning(course: Course, use: Use, name: str, nodes: Sequence[NodeName]) -> str:
     service, mount = use
     if not mount.own_name:
-        own = "gets a volume of its own. To use that data"
-        if is_left(course.before, course.app, use):
-            own = "returns to its earlier data in Orb. If the data of Compose is the right one"
-        return (
-            f"as from Compose, but {service.name} {own}, "
-            f"remove its containers and give the volume {mount.source} `name: {name}`"
-        )
+        return _suggestion(course, use, name)
     suitability = Suitability(course.before.nodes)
     suitable = [one for one in nodes if suitability.suits(service.task.placement, one)]
     if not suitable:
@@ -83,6 +77,11 @@ def _warning(course: Course, use: Use, name: str, nodes: Sequence[NodeName]) -> 
     home = _home(course.after, key)
     if home in nodes and (mount.read_only or home == _home(course.before, key)):
         return ""
+    if home and home not in nodes and is_led_away(course.before, course.app, mount):
+        return (
+            f"but {service.name} returns to {home}, where it ran before. To use that data, run "
+            "`orbctl down` and give the volume another key with the same `name`"
+        )
     if len(suitable) > 1:
         which = "one" if service.replicas == 1 else "the right ones"
         return f"and {service.name} may start on any node: name {which} in `placement`"
@@ -93,6 +92,18 @@ def _warning(course: Course, use: Use, name: str, nodes: Sequence[NodeName]) -> 
     return (
         f"but {service.name} starts without it on {home}, because of other volumes or services. "
         "docs/moving.md says what helps"
+    )
+
+
+def _suggestion(course: Course, use: Use, name: str) -> str:
+    """How a volume without a `name` gets the data of Compose."""
+    service, mount = use
+    own = "gets a volume of its own. To use that data"
+    if is_left(course.before, course.app, use):
+        own = "returns to its earlier data in Orb. If the data of Compose is the right one"
+    return (
+        f"as from Compose, but {service.name} {own}, "
+        f"remove its containers and give the volume {mount.source} `name: {name}`"
     )
 
 

@@ -304,7 +304,7 @@ def remember(state: State, service: Service) -> None:
             used = with_volumes_used(state, service, replica.key)
             mine = _data_of(used, replica.key.number)
             if state.rules >= OTHER_APPS_RULES:
-                mine += named_data(used.spec.task, replica.key.number)
+                mine += tuple(_named_data_at(state, replica.key, used.spec.task, replica.home))
             left[replica.home] = (*left.get(replica.home, ()), *mine)
     gone = {one: None for mine in left.values() for one in mine}
     holders = {name: None for one in gone for name in nodes_with(state, one.partition(" ")[0])}
@@ -313,6 +313,14 @@ def remember(state: State, service: Service) -> None:
         kept = tuple(one for one in node.left if one not in gone)
         now = newest_left(state, (*kept, *left.get(name, ())))
         indexes.put_node(state, replace(node, left=now))
+
+
+def _named_data_at(state: State, key: ReplicaKey, spec: TaskSpec, home: NodeName) -> list[str]:
+    """The named data that a replica leaves at its home. One that has only waited there does not
+    take the record of another node: the next one would start empty."""
+    has_run = any(task.node is not None for task in state.tasks_in(key))
+    named = named_data(spec, key.number)
+    return [one for one in named if has_run or home in state.left_on.get(one, (home,))]
 
 
 def _remembered(state: State) -> int:

@@ -349,3 +349,19 @@ def test_the_key_after_a_trial_is_never_that_of_another_volume():
     release(toy, using("db", NAMED), using("web", *(VolumeSpec(name=key) for key in keys)))
     (mount,) = toy.state.services[a_service_key("db")].spec.task.container.mounts
     assert mount.source not in keys
+
+
+def test_a_database_that_has_only_waited_does_not_start_empty_after_down():
+    toy = after_a_trial()
+    release(toy, using("backup", EXTERNAL), name="tools")
+    toy.do(DeleteApp(app=AppKey("default", "tools")))
+    toy.run(10)
+    warning = (
+        "warning: the volume shop_data has data on n3, but db returns to n1, where it ran "
+        "before. To use that data, run `orbctl down` and give the volume another key with the "
+        "same `name`"
+    )
+    for _ in range(2):
+        assert (apply(toy, NAMED), toy.where("db/1")) == ((warning,), ["-"])
+        down(toy)
+    assert (apply(toy, replace(NAMED, name="other")), toy.where("db/1")) == ((), ["n3"])
