@@ -159,6 +159,9 @@ class Inbound(asyncio.Protocol):
         """The connection is gone, whoever ended it."""
         if self._limit is not None:
             self._limit.cancel()
+        # The callbacks may refer to this object, which then stays until the garbage is collected.
+        self._transport = None
+        self._buffer.clear()
         self._gone(self)
 
 
