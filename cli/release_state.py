@@ -137,7 +137,7 @@ def _of_own_parts(known: ReleaseState) -> str:
 def _unchanged_parts(known: ReleaseState) -> frozenset[str]:
     """The awaited parts that no later release has changed. Scaling only replaces scaling."""
     later = [view for view in known.releases or () if view.number > known.number]
-    if not _has_only_scaled(known):
+    if not has_only_scaled(known):
         later = [view for view in later if not is_scaled(view)]
     return frozenset(
         part
@@ -146,7 +146,8 @@ def _unchanged_parts(known: ReleaseState) -> frozenset[str]:
     )
 
 
-def _has_only_scaled(known: ReleaseState) -> bool:
+def has_only_scaled(known: ReleaseState) -> bool:
+    """Whether the user waits only for other numbers of replicas."""
     if known.brings:
         return known.brings_scaling
     return known.release is not None and is_scaled(known.release)
@@ -173,7 +174,7 @@ def successor(known: ReleaseState) -> int | None:
 
 def continued_by(first: ReleaseState, ended: ReleaseState, number: int) -> ReleaseState:
     """The state with which to follow the successor of *ended*; nothing is known of it yet."""
-    parts, is_scaling = awaited_parts(ended), _has_only_scaled(ended)
+    parts, is_scaling = awaited_parts(ended), has_only_scaled(ended)
     return replace(first, number=number, brings=parts, brings_scaling=is_scaling)
 
 
@@ -181,14 +182,14 @@ def _takes_back(scaling: ReleaseView, known: ReleaseState) -> bool:
     """Whether the scaling is a rollback or undo of the awaited numbers. The release may have done
     more: a job that it has removed does not return."""
     is_next = not known.brings and scaling.number == known.number + 1
-    return (scaling.automatic or bool(scaling.restores)) and (is_next or _has_only_scaled(known))
+    return (scaling.automatic or bool(scaling.restores)) and (is_next or has_only_scaled(known))
 
 
 def is_scaled_again(known: ReleaseState, number: int) -> bool:
     """Whether the release only scaled, and a later one up to *number* scaled the same service."""
     later = (view for view in known.releases or () if known.number < view.number <= number)
     mine = awaited_parts(known)
-    return _has_only_scaled(known) and any(mine & changed_parts(view) for view in later)
+    return has_only_scaled(known) and any(mine & changed_parts(view) for view in later)
 
 
 def later_rollback(releases: Sequence[ReleaseView], number: int) -> ReleaseView | None:

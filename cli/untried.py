@@ -1,6 +1,7 @@
-"""Warns of global services whose release is done although no node runs their version."""
+"""Warns of a done release whose version no node runs, or no gate has judged."""
 
-from cli.release_state import ReleaseState
+from cli.formatting import listed
+from cli.release_state import ReleaseState, awaited_parts, has_only_scaled
 from cli.screen import note
 
 
@@ -21,4 +22,18 @@ def warn_of_untried(known: ReleaseState) -> None:
             note(
                 f"warning: {view.name} runs on no node: none that takes tasks suits it, so this "
                 "version is untried\n  Compare its `placement` with `orbctl get nodes`."
+            )
+
+
+def warn_of_unjudged(known: ReleaseState) -> None:
+    """Name each changed service with steps that had too few requests for their gate."""
+    mine = frozenset() if has_only_scaled(known) else awaited_parts(known)
+    for view in known.rollouts or ():
+        if view.unjudged_steps and view.service in mine:
+            numbers = [str(number) for number in view.unjudged_steps]
+            steps = f"step{'s' if len(numbers) > 1 else ''} {listed(numbers)}"
+            note(
+                f"warning: the gate of {view.service} had too few requests in {steps} of "
+                f"{len(view.steps)}, so only health checks decided\n"
+                "  Raise `bake` or the shares of the `steps`, or lower `min_requests`."
             )

@@ -273,6 +273,8 @@ class RolloutView:
     """The release monitors its updated replicas, or waits for a node to try it; None: unknown."""
     cause: str | None = None
     """*message* without the replica's name and the times in it; None: unknown."""
+    unjudged_steps: tuple[int, ...] = ()
+    """The steps of the newest version, from 1, that passed with too few requests for their gate."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

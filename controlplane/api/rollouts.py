@@ -273,6 +273,7 @@ def _view(
         message="; ".join(filter(None, (why.message, down))),
         cause=why.cause,
         judged=rollout.judged,
+        unjudged_steps=rollout.unjudged,
         watched=_watched_ms(look, survey, service, release, count) > 0
         or bool(_awaits_node(survey, service, release, count)),
     )

@@ -48,6 +48,8 @@ class Verdict:
     """Whether it seems worse, and more requests are needed to decide."""
     basis: str = "by health"
     """The data on which the verdict is based."""
+    lacks_requests: bool = False
+    """Whether the new revision had fewer requests than the gate needs."""
 
 
 def judge_view(view: View, service: Service) -> Verdict:
@@ -91,34 +93,30 @@ def judge(
     if rollout is None or (rollout.gate.errors is None and rollout.gate.p99_ms is None):
         return Verdict()
     gate, new, old = rollout.gate, _new(service, traffic), _old(service, traffic, good)
-    usual = _NOTHING if baseline is None else _usual(service, old, baseline)
+    usual = None if baseline is None else _usual(service, old, baseline)
     # In a slow step the new revision may have enough requests first. The test allows for few.
     is_shared_step = bool(new.peaks) and weight_of(service) < WHOLE
     is_few = new.requests < max(1, gate.min_requests)
-    looks_bad = is_few and any(odds < DOUBTFUL for odds, _ in _answers(gate, new, old))
+    hints: list[Finding] = []
+    if is_few:
+        hints += _ended(gate, new, old, usual)
+        hints += _unanswered(service, replace(gate, min_requests=1), new, old)
     if old.requests < max(1, gate.min_requests) and not is_shared_step:
         old = Measured()
-    found: list[Finding] = []
+    found = _unanswered(service, gate, new, old)
     if is_few:
         few = f"{new.requests} of the {gate.min_requests} requests that the gate needs"
         basis = f"by health checks only: there were {few}"
     else:
-        found += _answers(gate, new, old)
-        # Otherwise a service with long polls could never be added.
-        if baseline is not None or new.expired.calls == new.requests:
-            found += _expired(gate, new, usual)
+        found = _ended(gate, new, old, usual) + found
         beside = f"{old.requests} of the old one" if old.requests else "none of the old one"
         basis = f"by {new.requests} requests beside {beside}"
-    if (new.unanswered.dropped or new.unanswered.hung) and is_in_steps(service):
-        weight = weight_of(service)
-        # A whole step at 100 % has only the last seconds of the old revision, and these may lie
-        # between two waves of long polls.
-        least = SEVERE if new.peaks and weight == WHOLE else 0.0
-        found += [*_dropped(gate, new, old, least), *_hung(gate, new, old, weight, least)]
+    looks_bad = any(odds < DOUBTFUL for odds, _ in hints)
     return Verdict(
         worse=next((what for odds, what in found if odds < SURE), ""),
         is_doubtful=looks_bad or any(SURE <= odds < DOUBTFUL for odds, _ in found),
         basis=basis,
+        lacks_requests=is_few,
     )
 
 
@@ -164,10 +162,25 @@ Finding = tuple[float, str]
 """The probability of such a difference between equal revisions, and its description."""
 
 
-def _answers(gate: Gate, new: Measured, old: Measured) -> list[Finding]:
-    """The findings about failed and slow answers."""
+def _ended(gate: Gate, new: Measured, old: Measured, usual: Measured | None) -> list[Finding]:
+    """The findings about failed and slow answers, and about expired calls. *usual* is None for a
+    new service: its expired calls count only if all expire, because they may be long polls."""
     mine, theirs = _unexpired(new), _unexpired(old)
-    return [*_errors(gate, mine, theirs), *_slowness(gate, mine, theirs)]
+    found = [*_errors(gate, mine, theirs), *_slowness(gate, mine, theirs)]
+    if usual is not None or new.expired.calls == new.requests:
+        found += _expired(gate, new, usual or _NOTHING)
+    return found
+
+
+def _unanswered(service: Service, gate: Gate, new: Measured, old: Measured) -> list[Finding]:
+    """The findings about dropped and hung requests during steps."""
+    if not (new.unanswered.dropped or new.unanswered.hung) or not is_in_steps(service):
+        return []
+    weight = weight_of(service)
+    # A whole step at 100 % has only the last seconds of the old revision, and these may lie
+    # between two waves of long polls.
+    least = SEVERE if new.peaks and weight == WHOLE else 0.0
+    return [*_dropped(gate, new, old, least), *_hung(gate, new, old, weight, least)]
 
 
 def _errors(gate: Gate, new: Measured, old: Measured) -> Iterator[Finding]:

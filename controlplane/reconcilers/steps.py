@@ -1,10 +1,11 @@
 """The steps of a rollout: the share of the new revision, and when the next step starts."""
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from typing import Final
 
 from controlplane.reconcilers.failing import has_done_its_work, has_failed_with_newest, is_watched
-from controlplane.reconcilers.gate import judge_view
+from controlplane.reconcilers.gate import Verdict, judge_view
 from controlplane.reconcilers.replica_tasks import Place
 from controlplane.reconcilers.requests_of_release import serves_worse
 from controlplane.reconcilers.silent_nodes import informed_at
@@ -42,9 +43,10 @@ def _further(survey: Survey, service: Service) -> Iterator[AdvanceRollout]:
         if _is_reached(survey, service):
             yield _advance(service, rollout.step, reached=True)
         return
-    why = _why_over(survey, service)
-    if why:
-        yield _advance(service, rollout.step + 1, reached=False, judged=why)
+    verdict = _why_over(survey, service)
+    if verdict is not None:
+        step = _advance(service, rollout.step + 1, reached=False)
+        yield replace(step, judged=verdict.basis, lacked_requests=verdict.lacks_requests)
 
 
 def _is_reached(survey: Survey, service: Service) -> bool:
@@ -61,29 +63,30 @@ def _is_reached(survey: Survey, service: Service) -> bool:
     return failed > 0 and is_allowed and serving + failed >= wanted
 
 
-def _advance(service: Service, step: int, *, reached: bool, judged: str = "") -> AdvanceRollout:
+def _advance(service: Service, step: int, *, reached: bool) -> AdvanceRollout:
     return AdvanceRollout(
-        service=service.key, revision=service.revision, step=step, reached=reached, judged=judged
+        service=service.key, revision=service.revision, step=step, reached=reached
     )
 
 
-def _why_over(survey: Survey, service: Service) -> str:
-    """Why the observed step is complete; empty if it is not."""
+def _why_over(survey: Survey, service: Service) -> Verdict | None:
+    """Why the observed step is complete; None if it is not."""
     rollout, spec = service.rollout, service.spec.rollout
     if spec is None or rollout.reached_at is None:
-        return ""
+        return None
     if rollout.approved > rollout.step:
-        return "by a person"
+        return Verdict(basis="by a person")
     if not size(survey, service):
         end = survey.view.jumps.shifted(rollout.reached_at) + spec.bake_ms
         is_awaited = spec.approve or survey.now < end
-        return "" if is_awaited and _may_get_replicas(survey, service) else "it has no replicas"
+        waits = is_awaited and _may_get_replicas(survey, service)
+        return None if waits else Verdict(basis="it has no replicas")
     is_alone, is_last = not _has_old(survey, service), is_at_last_step(service)
     may_skip = rollout.approved if spec.approve else not is_last
     if is_alone and may_skip and not (is_last and _moves_sidecars(survey, service)):
-        return "nothing of an older version runs"
+        return Verdict(basis="nothing of an older version runs")
     if spec.approve:
-        return ""
+        return None
     return _why_observed(survey, service, spec, rollout.reached_at)
 
 
@@ -106,24 +109,28 @@ def _moves_sidecars(survey: Survey, service: Service) -> bool:
     return not service.stops_first and any(singles)
 
 
-def _why_observed(survey: Survey, service: Service, spec: RolloutSpec, reached_at: Millis) -> str:
-    """Why a step that needs no approval is complete; empty if it is not."""
+def _why_observed(
+    survey: Survey, service: Service, spec: RolloutSpec, reached_at: Millis
+) -> Verdict | None:
+    """Why a step that needs no approval is complete; None if it is not."""
     if not wanted_new(survey, service):
-        return "it was left out: the only replica has a sidecar that cannot run twice"
+        return Verdict(
+            basis="it was left out: the only replica has a sidecar that cannot run twice"
+        )
     if survey.now < baked_at(survey, spec, reached_at):
-        return ""
+        return None
     reach = judge_reach(survey, service)
     if (reach.is_doubtful or reach.worse) and _is_watched(survey, service):
-        return ""
+        return None
     verdict = judge_view(survey.view, service)
     patience, shifted = BAKES_MAX * spec.bake_ms, survey.view.jumps.shifted
     if verdict.is_doubtful and survey.now < shifted(reached_at) + patience:
-        return ""
+        return None
     release = survey.release_of(service)  # its tasks may have crashed in a pause
     began_at = max(reached_at, release.status_since) if release else reached_at
     if survey.now < shifted(began_at) + patience and not _has_been_seen(survey, service):
-        return ""
-    return verdict.basis
+        return None
+    return verdict
 
 
 def leaves_a_doubt(survey: Survey, service: Service) -> bool:

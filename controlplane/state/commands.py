@@ -279,7 +279,8 @@ class AdvanceRollout:
     """Advance the steps of a service by exactly one.
 
     With *reached*, all tasks of *step* are ready, and it gets its share of requests. Otherwise
-    *step* starts, and *judged* says why the previous one was accepted.
+    *step* starts, and *judged* says why the previous one was accepted. With *lacked_requests*, it
+    had too few requests for its gate.
     """
 
     service: ServiceKey
@@ -287,6 +288,7 @@ class AdvanceRollout:
     step: int
     reached: bool
     judged: str = ""
+    lacked_requests: bool = False
 
 
 # --- all --------------------------------------------------------------------------------------

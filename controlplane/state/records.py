@@ -131,6 +131,8 @@ class Rollout:
     """Steps below this one end as soon as they are reached, because a person approved them."""
     judged: str = ""
     """Why the last step was accepted."""
+    unjudged: tuple[int, ...] = ()
+    """The steps, from 1, that were accepted with too few requests for their gate."""
     withdrawn: tuple[int, ...] = ()
     """Earlier revisions that were replaced before they had passed their steps."""
     answered_by: int = 0

@@ -42,10 +42,11 @@ def carried_over(old: Service, spec: ServiceSpec, now: Millis) -> Rollout:
     if steps == steps_of(old):
         return old.rollout
     if not is_in_steps(old):
-        return replace(old.rollout, step=len(steps))
+        return replace(old.rollout, step=len(steps), unjudged=())
     weight = steps_of(old)[old.rollout.step]
     step = sum(each < weight for each in steps)
-    return replace(old.rollout, step=step, began_at=now, reached_at=None, approved=0, judged="")
+    anew = replace(old.rollout, approved=0, judged="", unjudged=())
+    return replace(anew, step=step, began_at=now, reached_at=None)
 
 
 def withdrawn_with(state: State, old: Service | None, revision: int) -> tuple[int, ...]:

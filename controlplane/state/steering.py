@@ -129,9 +129,9 @@ def advance(state: State, stamp: Stamp, command: AdvanceRollout) -> Answer:
         is_next = command.step == old.step + 1 and old.reached_at is not None
         if not is_next:
             return Refused(f"{service.key.service} is at step {old.step}, and it is not over")
-        rollout = replace(
-            old, step=command.step, began_at=stamp.now, reached_at=None, judged=command.judged
-        )
+        unjudged = (*old.unjudged, command.step) if command.lacked_requests else old.unjudged
+        rollout = replace(old, step=command.step, began_at=stamp.now, reached_at=None)
+        rollout = replace(rollout, judged=command.judged, unjudged=unjudged)
     changed = replace(service, rollout=rollout)
     indexes.put_service(state, changed)
     _record_step(state, stamp, changed, command)

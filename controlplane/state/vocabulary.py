@@ -78,6 +78,7 @@ IN_TEXT_TOO: Final[Words] = frozenset(
 there (controlplane.state.first_release)."""
 HINTS: Final[Words] = frozenset(
     {
+        "AdvanceRollout.lacked_requests",
         "Port.application",
         "Port.ipv6",
         "Mount.content",

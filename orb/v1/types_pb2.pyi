@@ -1769,7 +1769,7 @@ class ReleaseView(_message.Message):
     def __init__(self, environment: _Optional[str] = ..., app: _Optional[str] = ..., number: _Optional[int] = ..., author: _Optional[str] = ..., time: _Optional[int] = ..., reason: _Optional[str] = ..., status: _Optional[str] = ..., message: _Optional[str] = ..., current: _Optional[bool] = ..., changes: _Optional[_Iterable[str]] = ..., restores: _Optional[int] = ..., automatic: _Optional[bool] = ..., paused_by: _Optional[str] = ..., failed_replica: _Optional[str] = ..., scaled: _Optional[bool] = ..., parts: _Optional[_Iterable[str]] = ..., spared: _Optional[_Iterable[str]] = ..., upgraded: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class RolloutView(_message.Message):
-    __slots__ = ("environment", "app", "service", "release", "status", "phase", "desired", "updated", "old", "step", "steps", "weight", "since", "message", "judged", "health", "failure", "watched", "cause")
+    __slots__ = ("environment", "app", "service", "release", "status", "phase", "desired", "updated", "old", "step", "steps", "weight", "since", "message", "judged", "health", "failure", "watched", "cause", "unjudged_steps")
     ENVIRONMENT_FIELD_NUMBER: _ClassVar[int]
     APP_FIELD_NUMBER: _ClassVar[int]
     SERVICE_FIELD_NUMBER: _ClassVar[int]
@@ -1789,6 +1789,7 @@ class RolloutView(_message.Message):
     FAILURE_FIELD_NUMBER: _ClassVar[int]
     WATCHED_FIELD_NUMBER: _ClassVar[int]
     CAUSE_FIELD_NUMBER: _ClassVar[int]
+    UNJUDGED_STEPS_FIELD_NUMBER: _ClassVar[int]
     environment: str
     app: str
     service: str
@@ -1808,7 +1809,8 @@ class RolloutView(_message.Message):
     failure: str
     watched: bool
     cause: str
-    def __init__(self, environment: _Optional[str] = ..., app: _Optional[str] = ..., service: _Optional[str] = ..., release: _Optional[int] = ..., status: _Optional[str] = ..., phase: _Optional[str] = ..., desired: _Optional[int] = ..., updated: _Optional[int] = ..., old: _Optional[int] = ..., step: _Optional[int] = ..., steps: _Optional[_Iterable[int]] = ..., weight: _Optional[int] = ..., since: _Optional[int] = ..., message: _Optional[str] = ..., judged: _Optional[str] = ..., health: _Optional[str] = ..., failure: _Optional[str] = ..., watched: _Optional[bool] = ..., cause: _Optional[str] = ...) -> None: ...
+    unjudged_steps: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, environment: _Optional[str] = ..., app: _Optional[str] = ..., service: _Optional[str] = ..., release: _Optional[int] = ..., status: _Optional[str] = ..., phase: _Optional[str] = ..., desired: _Optional[int] = ..., updated: _Optional[int] = ..., old: _Optional[int] = ..., step: _Optional[int] = ..., steps: _Optional[_Iterable[int]] = ..., weight: _Optional[int] = ..., since: _Optional[int] = ..., message: _Optional[str] = ..., judged: _Optional[str] = ..., health: _Optional[str] = ..., failure: _Optional[str] = ..., watched: _Optional[bool] = ..., cause: _Optional[str] = ..., unjudged_steps: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class PlannedReplica(_message.Message):
     __slots__ = ("name", "service", "verb", "node", "from_node", "why")

@@ -1,11 +1,13 @@
-"""`apply` says if no node runs the new version of a global service."""
+"""`apply` says if no node runs the new version of a global service, or no gate has judged it."""
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from tests.cli.conftest import Orbctl
 from tests.cli.fake_control import FakeCluster, a_release_view, a_service_view
+from tests.cli.test_apply import a_rollout
 
 NOT_YET = (
     "warning: no node runs this version of web, so it is untried; "
@@ -36,6 +38,31 @@ def test_a_release_that_is_done_untried_warns(
     unused = {"mode": "global", "release": 2, "desired": 0, "ready": 0, "updated": 0}
     cluster.releases = [a_release_view(2)]
     cluster.services = [a_service_view("web", **(unused | changes))]
+    result = orbctl("apply")
+    said = [line for line in result.stderr.splitlines() if line.startswith("warning")]
+    assert (result.exit_code, said) == (0, warnings)
+
+
+UNJUDGED = "warning: the gate of web had too few requests in {} of 3, so only health checks decided"
+
+
+@pytest.mark.parametrize(
+    ("steps", "release", "warnings"),
+    [
+        ((1,), {"parts": ("web",)}, [UNJUDGED.format("step 1")]),
+        ((1, 2), {"parts": ("web",)}, [UNJUDGED.format("steps 1, 2")]),
+        ((), {"parts": ("web",)}, []),
+        ((1,), {"parts": ("db",)}, []),
+        ((1,), {"parts": ("web",), "scaled": True}, []),
+    ],
+)
+def test_a_release_warns_of_its_steps_that_had_too_few_requests(
+    orbctl, cluster, home, steps, release, warnings
+):
+    (home / "project" / "compose.yaml").write_text("application: shop\nimage: app:v1\n")
+    cluster.releases = [a_release_view(2, **release)]
+    done = replace(a_rollout(3, "as it should be"), status="done", steps=(10, 50, 100))
+    cluster.rollouts = [replace(done, unjudged_steps=steps)]
     result = orbctl("apply")
     said = [line for line in result.stderr.splitlines() if line.startswith("warning")]
     assert (result.exit_code, said) == (0, warnings)

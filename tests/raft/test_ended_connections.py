@@ -1,6 +1,6 @@
 """Ended connections between servers free their buffers at once.
 
-Each has a buffer of 256 KiB, and servers collect reference cycles rarely (`controlplane.main.tune`).
+Each has one of 256 KiB, and servers collect reference cycles rarely (`controlplane.main.tune`).
 """
 
 import asyncio
@@ -18,7 +18,7 @@ TRIES = 20
 
 
 class NoPause(random.Random):
-    def uniform(self, a, b):
+    def uniform(self, *_bounds):
         return 0.0
 
 
@@ -45,7 +45,7 @@ def buffers() -> int:
     ],
 )
 async def test_ended_connections_keep_no_buffers(
-    contexts: Contexts, caller: str, expected: str, is_dropped: bool
+    contexts: Contexts, caller: str, expected: str, *, is_dropped: bool
 ) -> None:
     before, changes = buffers(), []
     async with listening(contexts) as (port, _):

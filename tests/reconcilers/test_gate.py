@@ -8,7 +8,7 @@ import pytest
 
 from controlplane.reconcilers.gate import SURE, Sample, Verdict, judge, odds
 from controlplane.state.tables import Service
-from controlplane.state.view import Measured
+from controlplane.state.view import Expired, Measured, Unanswered
 from orb.ids import Millis
 from orb.routes import LATENCY_BOUNDS_MS
 from orb.traffic import Gate, RolloutSpec
@@ -52,7 +52,28 @@ def test_too_few_requests_decide_nothing_but_bad_ones_leave_a_doubt(errors, slow
     assert judge(gated(p99_ms=400), traffic, OLD) == Verdict(
         is_doubtful=bool(errors or slow),
         basis="by health checks only: there were 12 of the 100 requests that the gate needs",
+        lacks_requests=True,
     )
+
+
+def few_without_answer(kind: str, bad: int, requests: int) -> Measured:
+    if kind == "expired":
+        expired = Expired(latency_ms=measured(bad, slow=bad).latency_ms, slices=5)
+        return replace(measured(requests, bad, slow=bad), expired=expired)
+    unanswered = Unanswered(attempts=requests, **{kind: bad, f"{kind}_slices": 5})
+    return replace(measured(requests - bad), unanswered=unanswered)
+
+
+@pytest.mark.parametrize("kind", ["expired", "dropped", "hung"])
+@pytest.mark.parametrize(("old_bad", "is_doubtful"), [(0, True), (60, False)])
+def test_few_requests_without_an_answer_leave_a_doubt_unless_that_is_usual(
+    kind, old_bad, is_doubtful
+) -> None:
+    service = gated(p99_ms=400)
+    service = replace(service, rollout=replace(service.rollout, reached_at=Millis(1)))
+    old, new = few_without_answer(kind, old_bad, 60), few_without_answer(kind, 12, 12)
+    verdict = judge(service, {(WEB, 1): old, (WEB, 2): new}, OLD)
+    assert (verdict.worse, verdict.is_doubtful) == ("", is_doubtful)
 
 
 def test_a_version_that_fails_more_often_than_allowed_and_than_the_old_one_is_worse() -> None:

@@ -197,6 +197,17 @@ def test_with_too_few_requests_health_alone_decides_and_that_is_said(errors, mor
     )
 
 
+def test_the_steps_with_too_few_requests_are_known_until_the_next_version() -> None:
+    toy = a_toy()
+    toy.apply_app(web("app:v2"))
+    toy.run(30)
+    toy.traffic = {(WEB, 2): Measured(requests=700)}
+    toy.run(200)
+    assert (versions(toy).keys(), toy.state.services[WEB].rollout.unjudged) == ({2}, (1,))
+    toy.apply_app(web("app:v3"))
+    assert toy.state.services[WEB].rollout.unjudged == ()
+
+
 @pytest.mark.parametrize("rollout", [CANARY, None])
 def test_a_version_that_dies_after_a_while_is_rolled_back_at_once(
     rollout: RolloutSpec | None,
