@@ -25,7 +25,6 @@ from agent.runtime.base import Facts, Runtime, RuntimeFailure
 from agent.runtime.blocks import Blocks
 from agent.runtime.former_volumes import FormerVolumes
 from agent.runtime.task_ports import TaskPorts
-from agent.server_names import ServerNames
 from agent.session import Session
 from agent.session_parts import SessionParts
 from agent.store import Store
@@ -33,6 +32,7 @@ from agent.worker import Worker
 from orb.clock import Clock
 from orb.concurrency import run_beside, run_until_set
 from orb.logs import Logger
+from orb.server_names import ServerNames
 from orb.work import MESSAGE_CHARACTERS_MAX, NodeFacts, Usage
 
 FACTS_EVERY_MS: Final = 10_000

@@ -46,7 +46,6 @@ from agent.runtime.programs import with_system_folders
 from agent.runtime.small_disks import EngineDisks, SmallDisks
 from agent.runtime.task_files import memory_folder
 from agent.runtime_choice import chance, choose_runtime, cluster_of, owner_of, places_of
-from agent.server_names import ServerNames
 from agent.store import DiskStore, Store
 from orb import log_output, logs, telemetry
 from orb.clock import Clock, SystemClock
@@ -57,6 +56,7 @@ from orb.lifecycle import Desired, TaskState
 from orb.logs import Logger
 from orb.mount_table import mount_table
 from orb.open_files import raise_limit
+from orb.server_names import ServerNames
 from orb.systemd import ServiceManager
 from orb.tls import Credentials
 from orb.tls_renewal import warn_in_time

@@ -11,8 +11,8 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 from contextlib import suppress
 from typing import Final
 
-from agent.server_names import ServerNames, host_of
 from orb.concurrency import run_until_first_ends
+from orb.server_names import ServerNames, host_of
 
 PROBE_SECONDS: Final = 4.0
 """The timeout of a probe; a session waits as long for its connection."""

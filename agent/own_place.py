@@ -8,11 +8,11 @@ from itertools import filterfalse
 from agent.changed_address import LOOK_SECONDS
 from agent.network.addresses import announced_address, ip_of, is_loopback
 from agent.runtime.connections import is_here
-from agent.server_names import ServerNames
 from orb.clock import Clock
 from orb.config_kinds import Address
 from orb.errors import NotFound
 from orb.logs import Logger
+from orb.server_names import ServerNames
 
 log = Logger("main")
 

@@ -18,9 +18,9 @@ from agent.runtime.base import Runtime
 from agent.runtime.blocks import Blocks
 from agent.runtime.former_volumes import FormerVolumes
 from agent.runtime.task_ports import TaskPorts
-from agent.server_names import ServerNames
 from orb.clock import Clock
 from orb.ids import TaskId
+from orb.server_names import ServerNames
 from orb.work import Assignment, NodeFacts, Usage
 
 

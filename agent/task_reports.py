@@ -16,12 +16,12 @@ from typing import Final
 
 from agent.lifecycle import EXIT_KILLED
 from agent.runtime.base import Running, Runtime, RuntimeFailure
-from agent.runtime.lookups import Lookups
 from agent.runtime.placeholders import with_placeholders
 from agent.runtime.strict_paths import exists, is_dir
 from agent.runtime.task_files import is_needless
 from orb.host_paths import is_a_file
 from orb.lifecycle import Desired, TaskState
+from orb.lookups import Lookups
 from orb.passwords import discreet
 from orb.spec import MountKind, Port
 from orb.work import (

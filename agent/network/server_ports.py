@@ -15,9 +15,9 @@ from functools import partial
 from typing import Final
 
 from agent.network.parts import Place
-from agent.runtime.lookups import Lookups
 from orb.clock import Clock
 from orb.config_kinds import CLIENT_PORT, PEER_PORT, Address
+from orb.lookups import Lookups
 
 WHY: Final = "a server of the cluster needs it: publish another one"
 SERVER_CONFIG: Final = "/etc/orb/server.toml"

@@ -13,9 +13,9 @@ from typing import Final
 from agent.network.addresses import own_ipv4
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.blocks import ROUTE_PREFIX_MIN
-from agent.runtime.lookups import Lookups
 from agent.runtime.programs import run_program
 from orb.logs import Logger
+from orb.lookups import Lookups
 
 IP_SECONDS: Final = 5.0
 

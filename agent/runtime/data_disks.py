@@ -16,11 +16,11 @@ from urllib.parse import quote, unquote
 
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.former_volumes import FormerVolumes
-from agent.runtime.lookups import Lookups
 from agent.runtime.placeholders import with_placeholders
 from agent.runtime.task_files import IN_MEMORY
 from orb.data_folders import main_folders, written_folders
 from orb.host_paths import is_a_file, is_everywhere
+from orb.lookups import Lookups
 from orb.mount_table import mount_entries, mount_table
 from orb.spec import MountKind
 from orb.work import Assignment

@@ -12,9 +12,9 @@ from urllib.parse import quote
 
 import msgspec
 
-from agent.runtime.lookups import Lookups
 from orb.durable_files import sync, write_durably
 from orb.logs import Logger
+from orb.lookups import Lookups
 
 FILE: Final = "former-volumes.json"
 NOTES: Final = "former-folders"

@@ -17,9 +17,9 @@ from typing import Final, NamedTuple
 from agent.runtime.advertisements import ALWAYS, Advertisements, line_for
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.connections import is_here
-from agent.runtime.lookups import Lookups
 from orb.bridge_options import BRIDGE_NAME, NO_ADDRESS, is_on
 from orb.container import IpamPool, NetworkSpec
+from orb.lookups import Lookups
 
 _ADVERTISED: Final = 0x40000
 """`RTF_ADDRCONF`. Routes of programs such as NetworkManager do not have it."""

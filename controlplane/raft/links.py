@@ -17,6 +17,7 @@ from controlplane.raft.wire import Outbound
 from orb.clock import SystemClock
 from orb.ids import Millis
 from orb.logs import Logger
+from orb.server_names import ServerNames
 from orb.tls import out_of_date
 
 UNSENT_BYTES_MAX: Final = 4 * MESSAGE_BYTES_MAX
@@ -55,9 +56,16 @@ class Link:
     """The outgoing connection to a peer, renewed whenever it breaks."""
 
     def __init__(
-        self, peer: str, addresses: Sequence[str], context: ssl.SSLContext, rng: random.Random
+        self,
+        peer: str,
+        addresses: Sequence[str],
+        context: ssl.SSLContext,
+        rng: random.Random,
+        names: ServerNames | None = None,
     ) -> None:
-        """*addresses* are tried in turn; the first is the agreed one."""
+        """*addresses* are tried in turn; the first is the agreed one. *names* answers for DNS while
+        that is slow or fails."""
+        self._names = names
         self._peer = peer
         self.addresses = tuple(addresses)
         self._context = context
@@ -155,6 +163,8 @@ class Link:
     async def _connect(self, address: str, changed: Callable[[], None]) -> None:
         """Connect and stay connected. Raises OSError, TimeoutError or ValueError if it cannot."""
         host, port = split_address(address)
+        if self._names is not None and (kept := await self._names.instead_of(host)):
+            host = kept[self._turn // len(self.addresses) % len(kept)]
         loop = asyncio.get_running_loop()
         hello = structs.replace(self.hello, dialled=address)
         async with asyncio.timeout(CONNECT_WITHIN_S + HANDSHAKE_WITHIN_S):

@@ -43,6 +43,7 @@ from orb.errors import (
     Unknown,
 )
 from orb.ids import ServerName
+from orb.server_names import ServerNames
 
 VERSION: Final = "0.3.17"
 """The only version whose private names are known to match."""
@@ -302,7 +303,9 @@ def open_log(  # noqa: PLR0913 - the whole surroundings of a server, by keyword
     with _writable(name, directory):
         disk = _open_folder(directory, founds_alone=len(peers) == 1 and not join)
     storage = Storage(disk, settings.segment_bytes, lambda: rng.randbytes(8))
-    transport = PeerTransport(name, bind, (server_tls, client_tls), rng)
+    transport = PeerTransport(
+        name, bind, (server_tls, client_tls), rng, names=ServerNames(directory)
+    )
     transport.greetings, transport.configured = Greetings(software, acme_directory, mesh), first
     workers = [ThreadWorker(f"{what} of {name}", loop) for what in ("log", "snapshots")]
     around = Surroundings(

@@ -26,6 +26,7 @@ from controlplane.raft.peer_listener import PeerListener, listen
 from controlplane.raft.snapshots import Configuration
 from controlplane.raft.wire import MESSAGE_WITHIN_S, Inbound, frame
 from orb.ids import Millis
+from orb.server_names import ServerNames
 
 INBOUND_MAX: Final = 64
 """Open connections from other servers; more are closed at once."""
@@ -47,11 +48,12 @@ class PeerTransport:
         contexts: tuple[ssl.SSLContext, ssl.SSLContext],
         rng: random.Random,
         message_within_s: float = MESSAGE_WITHIN_S,
+        names: ServerNames | None = None,
     ) -> None:
         self._me, self._bind = me, bind
         self._message_within_s = message_within_s
         self._server_context, self._client_context = contexts
-        self._rng = rng
+        self._rng, self._names = rng, names
         self._links: dict[str, Link] = {}
         self._keepers: dict[str, asyncio.Task[None]] = {}
         self._inbound: dict[Inbound, str] = {}
@@ -167,7 +169,7 @@ class PeerTransport:
             if name in self._links:
                 self._links[name].set_addresses(places)
             else:
-                self._links[name] = Link(name, places, self._client_context, self._rng)
+                self._links[name] = Link(name, places, self._client_context, self._rng, self._names)
         for connection, name in list(self._inbound.items()):
             if name not in wanted:
                 connection.close()

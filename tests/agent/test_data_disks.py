@@ -10,11 +10,12 @@ from urllib.parse import quote
 
 import pytest
 
-from agent.runtime import data_disks, lookups
+from agent.runtime import data_disks
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.data_disks import TRIES_BEFORE_MOVE, DataDisks
 from agent.runtime.fake import FakeRuntime
 from agent.store import DiskStore, Kept
+from orb import lookups
 from orb.lifecycle import TaskState
 from orb.spec import Mount, MountKind, VolumeSpec
 from orb.work import Assignment, Report

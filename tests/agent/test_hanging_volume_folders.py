@@ -11,11 +11,11 @@ from typing import Any
 
 import pytest
 
-from agent.runtime import lookups
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.volume_folders import NoAnswer, look_at
 from agent.runtime.containers.volumes import Volumes
-from agent.runtime.lookups import Lookups
+from orb import lookups
+from orb.lookups import Lookups
 from orb.volumes import VOLUMES_FOLDER
 from tests import virtual_time
 from tests.agent.builders import an_assignment

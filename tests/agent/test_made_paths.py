@@ -12,10 +12,10 @@ from agent.runtime.base import Running, RuntimeFailure, missing_path
 from agent.runtime.containers.mounts import only_found
 from agent.runtime.data_disks import DataDisks
 from agent.runtime.fake import FakeRuntime
-from agent.runtime.lookups import Lookups
 from agent.runtime.placeholders import with_placeholders
 from agent.task_reports import Lacks
 from orb.lifecycle import TaskState
+from orb.lookups import Lookups
 from orb.spec import Mount, MountKind
 from orb.work import Assignment, Report
 from tests.agent.builders import an_assignment

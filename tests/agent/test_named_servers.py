@@ -8,11 +8,11 @@ from dataclasses import replace
 
 import pytest
 
-from agent import server_names
 from agent.link import LinkBroken
 from agent.named_servers import PROBE_SECONDS, Prober
 from agent.session import QUICK_TRIES_MAX
 from controlplane.reconcilers.silent_nodes import DOWN_AFTER_MS
+from orb import server_names
 from orb.v1 import agent_pb2 as pb
 from tests.agent.fake_link import FakeLink
 from tests.agent.test_session import Bench, with_bench

@@ -10,12 +10,12 @@ import grpc
 import pytest
 
 from agent import own_place as places
-from agent import server_names
 from agent.link import LinkBroken
 from agent.own_place import own_place, until_corrected
-from agent.server_names import FILE, NAMES_MAX, ServerNames
+from orb import server_names
 from orb.config_kinds import Address
 from orb.errors import NotFound
+from orb.server_names import FILE, NAMES_MAX, ServerNames
 from orb.v1 import agent_pb2 as pb
 from tests.agent.test_session import with_bench
 from tests.virtual_time import LoopClock, run
@@ -29,13 +29,13 @@ class Dns:
         monkeypatch.setattr(socket, "getaddrinfo", self.look_up)
         monkeypatch.setattr(server_names, "LOOK_UP_SECONDS", None)
 
-    def look_up(self, host, port, **options):
+    def look_up(self, host, port, *more, **options):
         if not host[0].isalpha():
-            return self._real(host, port, **options)
+            return self._real(host, port, *more, **options)
         self.is_up.wait()
         if self.error or host not in self.hosts:
             raise socket.gaierror(self.error or socket.EAI_NONAME, "not found")
-        return [one for ip in self.hosts[host] for one in self._real(ip, port, **options)]
+        return [one for ip in self.hosts[host] for one in self._real(ip, port, *more, **options)]
 
     def break_down(self, how):
         if how == "fails":

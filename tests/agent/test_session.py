@@ -461,7 +461,7 @@ def test_an_agent_doubts_no_bound_folder_that_it_sees(
             answer.set_result(work())
         return answer
 
-    monkeypatch.setattr("agent.runtime.lookups._in_thread", look)
+    monkeypatch.setattr("orb.lookups._in_thread", look)
     here, gone = str(tmp_path), str(tmp_path / "gone")
 
     async def story(bench: Bench) -> None:

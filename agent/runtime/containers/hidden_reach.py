@@ -6,7 +6,7 @@ from functools import partial
 from os.path import realpath
 
 from agent.runtime.base import RuntimeFailure
-from agent.runtime.lookups import Lookups
+from orb.lookups import Lookups
 from orb.trust import needs_of, normal
 from orb.work import Assignment
 

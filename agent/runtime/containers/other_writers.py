@@ -26,9 +26,9 @@ from agent.runtime.containers.mounts import OwnVolumes
 from agent.runtime.containers.postgres_folders import subpath_of
 from agent.runtime.containers.stopped_writers import StoppedWriters, will_start_again
 from agent.runtime.containers.tasks import has_labels_of_image
-from agent.runtime.lookups import Lookups
 from orb.ids import AppKey
 from orb.images import full_name
+from orb.lookups import Lookups
 from orb.spec import Mount, MountKind, VolumeSpec
 from orb.trust import normal
 from orb.volumes import is_nameless, is_on_one_node, keeps_data

@@ -15,8 +15,8 @@ from typing import Final
 from agent.runtime.base import Running
 from agent.runtime.containers.anonymous_volumes import Container
 from agent.runtime.containers.volume_places import Volume, is_folder_of_ours, is_stored_by_engine
-from agent.runtime.lookups import Lookups
 from orb.logs import Logger
+from orb.lookups import Lookups
 from orb.mount_table import mount_entries, mount_table
 from orb.volumes import VOLUMES_FOLDER
 

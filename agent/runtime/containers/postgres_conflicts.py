@@ -13,8 +13,8 @@ from typing import Any, Final
 
 from agent.runtime.containers.body import LABEL_REPLICA
 from agent.runtime.containers.postgres_twins import server_processes
-from agent.runtime.lookups import Lookups
 from orb.logs import Logger
+from orb.lookups import Lookups
 
 LOOK_SECONDS_MIN: Final = 5.0
 """The minimum time between two looks at all processes."""

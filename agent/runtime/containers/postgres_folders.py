@@ -24,8 +24,8 @@ from agent.runtime.containers.anonymous_volumes import Container
 from agent.runtime.containers.body import LABEL_REPLICA
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.observed import millis_of
-from agent.runtime.lookups import SECONDS_MAX, Lookups
 from orb.clock import SystemClock
+from orb.lookups import SECONDS_MAX, Lookups
 from orb.spec import ContainerSpec
 from orb.trust import normal
 

@@ -8,9 +8,9 @@ from pathlib import Path
 from typing import Any, Final, cast
 
 from agent.runtime.base import RuntimeFailure, not_written
-from agent.runtime.lookups import Lookups
 from agent.runtime.strict_paths import is_dir
 from orb.durable_files import sync
+from orb.lookups import Lookups
 
 _LOOKUPS: Final[Lookups[Any]] = Lookups()
 

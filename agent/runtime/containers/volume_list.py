@@ -15,7 +15,7 @@ from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.engine import Engine, at_least
 from agent.runtime.containers.volume_options import LOCAL
 from agent.runtime.containers.volume_places import Volume
-from agent.runtime.lookups import Lookups
+from orb.lookups import Lookups
 from orb.mount_table import mount_entries, mount_table
 from orb.volumes import is_on_one_node
 

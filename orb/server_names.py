@@ -1,7 +1,7 @@
 """Keeps the IP addresses of the servers' names, for times when DNS is slow or fails.
 
-gRPC looks a name up for each connection, and the C library waits 5 s for a silent DNS server. The
-node would be down before it has a session again, and its databases would restart.
+A name is looked up for each connection, and the C library waits 5 s for a silent DNS server. A node
+would be down before it has a session again, and a server that restarts would not reach the others.
 """
 
 import asyncio
@@ -15,13 +15,13 @@ from pathlib import Path
 from threading import Lock
 from typing import Final
 
-from agent.runtime.lookups import Lookups
 from orb.config_kinds import ip_in
 from orb.durable_files import write_durably
 from orb.logs import Logger
+from orb.lookups import Lookups
 
 FILE: Final = "server-names"
-"""The file in the agent's folder with the last answers, for the next agent."""
+"""The file in the data folder with the last answers, for the next start."""
 LOOK_UP_SECONDS: Final = 0.75
 """A name that takes longer counts as slow. Its lookup goes on."""
 NAMES_MAX: Final = 64
@@ -29,7 +29,7 @@ NAMES_MAX: Final = 64
 
 _NO_ANSWER: Final = frozenset({socket.EAI_AGAIN, socket.EAI_FAIL})
 
-log = Logger("session")
+log = Logger("dns")
 
 
 class ServerNames:
@@ -65,7 +65,7 @@ class ServerNames:
             return ()
         kept = () if await self._answers(host, LOOK_UP_SECONDS) else self._found.get(host, ())
         if kept and not self._is_in_use:
-            log.warning("DNS is slow or fails: the agent uses its last answer", name=host)
+            log.warning("DNS is slow or fails: its last answer is used", name=host)
         self._is_in_use = bool(kept)
         self.was_used |= self._is_in_use
         return kept
@@ -79,7 +79,7 @@ class ServerNames:
         return "ipv6:" + ",".join(f"[{'' if ':' in ip else '::ffff:'}{ip}]:{port}" for ip in ips)
 
     async def renew(self) -> bool:
-        """Look all names up. Return whether the next agent would start with other answers."""
+        """Look all names up. Return whether the next start would find other answers."""
         await asyncio.gather(*(self._answers(host, None) for host in self._found))
         stored = await asyncio.to_thread(_read, self._file)
         return any({*stored.get(host, ())} != {*ips} for host, ips in self._first.items())
@@ -107,7 +107,7 @@ class ServerNames:
             others = [one for one in self._found.items() if one[0] != host]
             self._found = dict([*others, (host, ips)][-NAMES_MAX:] if ips else others)
             if is_new and self._file is not None:
-                with suppress(OSError):  # the disk is full: the next agent asks DNS
+                with suppress(OSError):  # the disk is full: the next start asks DNS
                     write_durably(self._file, json.dumps(self._found).encode())
 
 

@@ -1,4 +1,4 @@
-"""Looks at paths of tasks outside of the event loop: a network file system may never respond."""
+"""Looks up paths and names outside of the event loop: a file server or DNS may never respond."""
 
 import asyncio
 import contextlib
@@ -8,11 +8,11 @@ from threading import Thread
 from typing import Final
 
 SECONDS_MAX: Final = 10.0
-"""A path that takes longer is on a file system that does not respond."""
+"""A lookup that takes longer counts as one without a response."""
 
 
 class Lookups[T]:
-    """Runs lookups in daemon threads, so that the agent can end meanwhile. One that hangs blocks
+    """Runs lookups in daemon threads, so that the program can end meanwhile. One that hangs blocks
     only one thread, however often it is repeated."""
 
     def __init__(self) -> None:
@@ -49,8 +49,8 @@ def _in_thread[T](work: Callable[[], T]) -> asyncio.Future[T]:
             tell = partial(result.set_result, work())
         except Exception as error:  # noqa: BLE001 - it is raised where the result is awaited
             tell = partial(result.set_exception, error)
-        with contextlib.suppress(RuntimeError):  # the agent has ended meanwhile
+        with contextlib.suppress(RuntimeError):  # the program has ended meanwhile
             loop.call_soon_threadsafe(tell)
 
-    Thread(target=run, name="paths", daemon=True).start()
+    Thread(target=run, name="lookup", daemon=True).start()
     return result
