@@ -167,7 +167,10 @@ class Control(ControlServicer):
 
         async def work() -> pb.ForgetUserReply:
             seen = f"user {request.user}" in self._parts.ends.known()
-            await self._changes.forget_user(request, str(self._who(context, Verb.CHANGE)))
+            author, clock = str(self._who(context, Verb.CHANGE)), self._parts.clock
+            # Certificates are dated in seconds, and those of the second of the change stay valid.
+            await clock.sleep((1_001 - clock.now() % 1_000) / 1_000)
+            await self._changes.forget_user(request, author)
             return pb.ForgetUserReply(seen=seen)
 
         return await self._edge.answer(context, work())

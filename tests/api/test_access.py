@@ -28,7 +28,6 @@ def test_a_person_whose_access_is_withdrawn_is_refused_and_loses_open_calls(tmp_
         ann, asked = served.control("user:ann"), pb.GetRequest(kind=pb.KIND_STATUS)
         watching = ann.Watch(asked)
         assert (await watching.read()).HasField("status")
-        served.state.latest = Millis(SystemClock().now() + 2_000)  # her certificate is older
         reply = await served.control().ForgetUser(pb.ForgetUserRequest(user="ann"), timeout=10)
         assert reply.seen
         how = "`orbctl init --renew --user ann` on the machine with the cluster's CA"
@@ -114,7 +113,6 @@ def test_nobody_is_asked_to_renew_a_withdrawn_certificate(tmp_path: Path) -> Non
 
         await served.control("user:ann").Get(pb.GetRequest(kind=pb.KIND_STATUS), timeout=10)
         before = watched()
-        served.state.latest = Millis(SystemClock().now() + 2_000)  # her certificate is older
         await served.control().ForgetUser(pb.ForgetUserRequest(user="ann"), timeout=10)
         return [before, watched()]
 
