@@ -41,6 +41,7 @@ from cli.safe_output import outlast_readers
 from cli.scope import SCOPE, Scope, timeout_option, with_scope, yes_option
 from cli.screen import Screen, messages_to_stderr, note
 from cli.second_writers import share_data_option
+from cli.service_folders import service_folder
 from cli.side_effects import ask_or_warn_of
 from cli.suggestions import in_scope
 from orb.passwords import discreet
@@ -152,6 +153,7 @@ def apply(
         return scope.run(partial(_as_planned, scope, plan, seconds, output, fetch=not no_fetch))
     environment, here = scope.environment, scope.is_here
     files, names = arguments.files, arguments.services
+    folder = service_folder(words, files, environment)
     loaded = load_manifest(files, project, profiles, environment, here=here, services=names)
     loaded = selected(loaded, names, with_needs=not no_deps)
 
@@ -159,6 +161,8 @@ def apply(
         from cli import images, origin, requests
 
         seen = await current_app(client, environment, loaded.app.name)
+        if folder is not None:
+            folder.check(loaded, seen.spec, keep=keep)
         refuse_removal_of_orphans(seen, loaded, decided=keep or remove_orphans)
         with messages_to_stderr(output):
             options = images.ImageOptions(build=build, push=push, from_here=from_here)

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import click
 
-from cli.screen import note
 from orb.combined_specs import limited, needed_by
 from orb.errors import InvalidInput
 from orb.file_permissions import reachable
@@ -39,11 +38,6 @@ def read_arguments(words: Sequence[str], files: tuple[Path, ...]) -> Arguments:
     found = [word for word in words if _is_file(word, alone=not files and word == words[0])]
     if not found and len(words) == 1 and _is_unusual_file(words[0], files):
         found = [words[0]]
-    if found and Path(found[0]).is_dir() and found[0] in _services_here(()):
-        note(
-            f"this applies the manifest in the folder {found[0]}; for the service "
-            f"{found[0]} of the manifest here, add `-f .`"
-        )
     services = tuple(word for word in words if word not in found)
     for word in services:
         if "/" in word or word.endswith((".yaml", ".yml", ".json", ".plan")):

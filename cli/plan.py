@@ -33,6 +33,7 @@ from cli.repeated_work import repeated_by_apply
 from cli.scope import SCOPE, Scope, with_scope
 from cli.screen import note
 from cli.second_writers import share_data_option
+from cli.service_folders import ServiceFolder, service_folder
 from cli.suggestions import in_scope
 from orb.cluster import PlanView
 from orb.errors import InvalidInput, OrbError
@@ -118,6 +119,7 @@ def plan(
             planned = read(known, scope)
             view = scope.run(lambda client: _preview_again(client, planned))
         else:
+            folder = service_folder(words, arguments.files, scope.environment)
             loaded = load_manifest(
                 arguments.files,
                 project,
@@ -131,7 +133,7 @@ def plan(
             wishes = _Wishes(
                 reason, keep, share_data, take_over, from_here, only, only_look, remove_orphans
             )
-            view, planned = _planned(scope, loaded, wishes)
+            view, planned = _planned(scope, loaded, wishes, folder)
         if written is not None:
             write(written, scope, planned, view)
         show(view, output if written is None else "table")
@@ -180,7 +182,9 @@ async def _preview_again(client: Client, planned: Planned) -> PlanView:
     return await merge_later_releases(client, request, seen, plan)
 
 
-def _planned(scope: Scope, loaded: Loaded, wishes: _Wishes) -> tuple[PlanView, Planned]:
+def _planned(
+    scope: Scope, loaded: Loaded, wishes: _Wishes, folder: ServiceFolder | None
+) -> tuple[PlanView, Planned]:
     """The effects of applying the manifest, and the request for it. Raises OrbError."""
 
     async def work(client: Client) -> tuple[PlanView, Planned]:
@@ -191,6 +195,8 @@ def _planned(scope: Scope, loaded: Loaded, wishes: _Wishes) -> tuple[PlanView, P
 
         environment = scope.environment
         seen = await current_app(client, environment, loaded.app.name)
+        if folder is not None:
+            folder.check(loaded, seen.spec, keep=wishes.keep)
         refuse_removal_of_orphans(seen, loaded, decided=wishes.keep or wishes.remove_orphans)
         options = ImageOptions(from_here=wishes.from_here, only_look=wishes.only_look)
         app = await resolve_images(client, environment, loaded, options)

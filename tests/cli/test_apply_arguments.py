@@ -95,11 +95,58 @@ def test_a_folder_with_a_manifest_is_told_from_the_service_of_that_name(
 ) -> None:
     Path("web").mkdir()
     Path("web/compose.yaml").write_text("services: {site: {image: s}}")
+    shop = cluster.description.SerializeToString()
+    cluster.description.Clear()  # the app web is new
     result = orbctl("apply", "-d", "web")
+    cluster.description.ParseFromString(shop)
     assert applied(cluster).keys() >= {"site"}
     assert "this applies the manifest in the folder web" in result.stderr
     assert orbctl("apply", "-d", "-f", ".", "web").exit_code == 0
     assert applied(cluster) == {"api": "api:1", "db": "db:2", "web": "web:2"}
+
+
+HOW = "write `-f . web` for the service, or `./web` for the folder"
+
+
+@pytest.mark.parametrize("verb", [("up", "-d"), ("up", "-d", "--remove-orphans"), ("plan",)])
+@pytest.mark.parametrize("has_error", [False, True])
+def test_the_folder_of_a_service_does_not_replace_the_whole_app(orbctl, cluster, verb, has_error):
+    Path("web").mkdir()
+    Path("web/compose.yaml").write_text("services: {web: {image: s}}")
+    if has_error:
+        Path("compose.yaml").write_text(MANIFEST.replace("api:1", "api:${TAG:?}"))
+    result = orbctl(*verb, "-p", "shop", "web")
+    assert (result.exit_code, result.stderr.splitlines()[-2:]) == (
+        2,
+        [
+            (
+                "error: 'web' is both a service and a folder, whose manifest would remove api, "
+                "db of shop"
+            ),
+            f"  → {HOW}",
+        ],
+    )
+    assert orbctl("up", "-d", "-p", "shop", "./web").exit_code == 0
+    assert applied(cluster) == {"web": "s"}
+
+
+def test_the_included_folder_of_a_service_does_not_become_a_second_app(orbctl, cluster):
+    Path("web").mkdir()
+    Path("web/compose.yaml").write_text("services: {web: {image: s}}")
+    Path("compose.yaml").write_text("name: shop\ninclude: [web/compose.yaml]")
+    result = orbctl("up", "-d", "web")
+    assert (result.exit_code, result.stderr.splitlines()) == (
+        2,
+        [
+            (
+                "error: 'web' is both a service and a folder, whose manifest is only a part of the "
+                "one here"
+            ),
+            f"  → {HOW}",
+        ],
+    )
+    assert orbctl("up", "-d", "-f", ".", "web").exit_code == 0
+    assert applied(cluster) == {"api": "api:1", "db": "db:1", "web": "s"}
 
 
 def test_what_older_servers_leave_out_is_said(orbctl: Orbctl) -> None:
