@@ -23,6 +23,8 @@ HIDDEN_CHARACTERS_MIN: Final = 6
 """Shorter values of variables are hidden only if they are separate words."""
 HIDDEN_BEGINNING: Final = 24
 """A value is hidden if this many of its first characters appear."""
+HIDDEN_PART_MIN: Final = 3
+"""At the end of a truncated text, this many are enough."""
 SUGGESTION_CHARACTERS_MAX: Final = 64
 """Longer words get no suggestion."""
 SUGGESTIONS_MAX: Final = 500
@@ -210,7 +212,8 @@ def _absolute(place: Place) -> Place:
 def without_values(message: str, names: Mapping[str, str]) -> str:
     """*message* with each value in *names* replaced by its `${NAME}`, longest first.
 
-    A short value is replaced only in quotes, because it may be a word of the message.
+    A short value is replaced only in quotes, because it may be a word of the message. The beginning
+    of a value is replaced too where a text is truncated.
     """
     for value, name in sorted(names.items(), key=lambda pair: -len(pair[0])):
         for shown in dict.fromkeys((value, repr(value)[1:-1])):
@@ -218,7 +221,17 @@ def without_values(message: str, names: Mapping[str, str]) -> str:
                 message = message.replace(f"'{shown}'", f"'${{{name}}}'")
             else:
                 message = _without(message, shown, f"${{{name}}}")
-    return message
+    *truncated, rest = message.split("…'")
+    return "…'".join([*(_without_last(text, names) for text in truncated), rest])
+
+
+def _without_last(text: str, names: Mapping[str, str]) -> str:
+    """*text* without the beginning of a value with which it ends."""
+    for length in range(min(len(text), HIDDEN_BEGINNING), HIDDEN_PART_MIN - 1, -1):
+        for value, name in names.items():
+            if any(shown.startswith(text[-length:]) for shown in (value, repr(value)[1:-1])):
+                return f"{text[:-length]}${{{name}}}"
+    return text
 
 
 def _without(message: str, value: str, name: str) -> str:

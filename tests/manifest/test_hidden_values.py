@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from orb.manifest import ManifestError
-from orb.manifest.diagnostics import Place, Problems, without_values
+from orb.manifest.diagnostics import Place, Problems, excerpt, without_values
 from tests.manifest.loading import loaded
 
 VALUE = "hunter2-long"
@@ -79,3 +79,12 @@ def test_the_own_machine_is_no_secret() -> None:
     problems.hide({"SMTP_HOST": "localhost", "DOMAIN": "shop.example.com"})
     problems.note(Place("a"), "web.localhost and shop.example.com")
     assert [each.message for each in problems.found] == ["web.localhost and ${DOMAIN}"]
+
+
+@pytest.mark.parametrize(
+    "password", ["Zq7xK2mPv9LtR4wYb8Nc", "Zq7\\K2mPv9LtR4wYb8NcZq7xK2mPv9LtR4w"]
+)
+def test_no_cut_of_a_text_shows_the_beginning_of_a_value(password):
+    texts = (f"{'-' * before}{password}@redis:6379/0{'-' * 60}" for before in range(70))
+    shown = (without_values(excerpt(text), {password: "PASSWORD"}) for text in texts)
+    assert [text for text in shown if "Zq7" in text] == []
