@@ -176,7 +176,7 @@ class LineFilter:
             )
         try:
             self._pattern = re.compile(pattern, re.IGNORECASE if ignore_case else 0)
-        except (re.error, OverflowError, RecursionError) as error:
+        except (re.error, ValueError, OverflowError, RecursionError) as error:
             raise InvalidInput(
                 f"--grep {pattern!r} is not a valid regular expression: {error}",
                 remedy="write a backslash before ( [ * and ? to match these characters",

@@ -163,7 +163,7 @@ def is_redirected(stream: IO[str]) -> bool:
 
 
 def has_input(stream: IO[str]) -> bool:
-    """Whether the stream is an unread file, or a pipe with data."""
+    """Whether the stream is an unread file, or a pipe or socket with data."""
     try:
         descriptor = stream.fileno()
         status = os.fstat(descriptor)
@@ -172,7 +172,8 @@ def has_input(stream: IO[str]) -> bool:
         waiting = fcntl.ioctl(descriptor, termios.FIONREAD, bytes(4))
     except OSError, ValueError:
         return False
-    return stat.S_ISFIFO(status.st_mode) and int.from_bytes(waiting, sys.byteorder) > 0
+    is_stream = stat.S_ISFIFO(status.st_mode) or stat.S_ISSOCK(status.st_mode)
+    return is_stream and int.from_bytes(waiting, sys.byteorder) > 0
 
 
 def write(stream: str, data: bytes) -> None:

@@ -3,6 +3,7 @@
 import io
 import json
 import os
+import socket
 import subprocess
 from collections.abc import Callable
 from dataclasses import replace
@@ -269,6 +270,15 @@ def test_input_that_no_command_gets_is_noticed(tmp_path: Path) -> None:
         other.flush()
         assert (has_input(file), has_input(pipe)) == (False, True)
     assert not has_input(io.StringIO("not a file"))
+
+
+def test_input_at_a_socket_is_noticed_too() -> None:
+    """Node.js gives its children sockets instead of pipes."""
+    reading, writing = socket.socketpair()
+    with reading, writing, reading.makefile() as stream:
+        before = has_input(stream)
+        writing.send(b"DROP TABLE t;")
+        assert (before, has_input(stream)) == (False, True)
 
 
 def test_a_command_whose_stream_breaks_is_an_error(orbctl: Orbctl, cluster: FakeCluster) -> None:
@@ -621,6 +631,7 @@ def test_followed_lines_are_filtered_here(orbctl: Orbctl, cluster: FakeCluster) 
     ("words", "said"),
     [
         (("--grep", "("), "is not a valid regular expression"),
+        (("--grep", "(?a)(?u)x"), "is not a valid regular expression"),
         (("--grep", "a{99999999999}"), "is not a valid regular expression"),
         (("--grep", "5[[:digit:]]+"), "does not support classes such as [:digit:]"),
         (("--grep", "[[:word:]]"), "does not support classes such as [:word:]"),

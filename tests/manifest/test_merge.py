@@ -324,3 +324,11 @@ def test_an_extended_service_may_have_a_list_without_items(
     extending = write_web(tmp_path / "extending.yaml", f"{own}, {extends}")
     plain = write_web(tmp_path / "plain.yaml", own)
     assert load([extending], environment={}).app == load([plain], environment={}).app
+
+
+@pytest.mark.parametrize("nothing", ["null", "~", ""])
+def test_an_override_without_a_name_keeps_that_of_the_app(tmp_path, nothing):
+    files = [tmp_path / "compose.yaml", tmp_path / "override.yaml"]
+    files[0].write_text("name: shop\nservices: {web: {image: a}}")
+    files[1].write_text(f"name: {nothing}")
+    assert load(files, environment={}).app.name == "shop"
