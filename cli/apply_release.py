@@ -29,6 +29,7 @@ from orb.combined_specs import missing
 from orb.equivalent_specs import with_old_devices
 from orb.errors import Conflict, InvalidInput, NotFound, Unavailable
 from orb.spec import AppSpec
+from orb.volume_keys import with_keys_of
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Collection, Iterator
@@ -56,6 +57,12 @@ class Seen:
     def newest(self) -> ReleaseView | None:
         """The current release."""
         return next((view for view in self.releases if view.current), None)
+
+    def with_keys_of(self, declared: AppSpec, *, only_clashes: bool = False) -> Seen:
+        """The same with the keys that named volumes are *declared* with (`orb.volume_keys`)."""
+        if self.spec is None:
+            return self
+        return replace(self, spec=with_keys_of(self.spec, declared, only_clashes=only_clashes))
 
     def changed_since(self, release: int) -> frozenset[str]:
         """The parts that later releases changed, as far as known."""
@@ -108,6 +115,7 @@ def with_other_services(
     those that are missing in the manifest, and *only* all that the user did not name. Unchanged
     services keep former defaults. Raises InvalidInput; not for a second writer if the user has
     said that they *share* data."""
+    seen = seen.with_keys_of((loaded.whole or loaded).app, only_clashes=True)
     if seen.spec is not None:
         check_checkout(seen.spec, spec, loaded)
         spec = with_old_devices(with_known_names(spec, seen.spec, loaded.given.attached), seen.spec)
@@ -293,14 +301,14 @@ def _merged_request(request: ApplyRequest, seen: Seen, now: Seen, error: Conflic
     from orb.v1 import types_pb2
     from orb.wire import to_message, to_record
 
-    app = request.spec.name
+    app, mine = request.spec.name, to_record(request.spec, AppSpec, "spec")
+    seen, now = seen.with_keys_of(mine), now.with_keys_of(mine)
     if seen.release and not now.release and now.spec is not None and not now.spec.services:
         remedy = "plan and apply again if it should run"
         raise Conflict(f"nothing was applied: {app} has been deleted", remedy=remedy) from None
     if seen.spec is None or now.spec is None or not now.release:
         with _explain_outdated(app):
             raise error
-    mine = to_record(request.spec, AppSpec, "spec")
     both = clashes(seen.spec, mine, now.spec, now.changed_since(seen.release), request.reserving)
     if both:
         who = "" if now.newest is None else f" by {now.newest.author}"

@@ -351,11 +351,35 @@ def test_the_key_after_a_trial_is_never_that_of_another_volume():
     assert mount.source not in keys
 
 
-def test_a_database_that_has_only_waited_does_not_start_empty_after_down():
-    toy = after_a_trial()
+def after_a_backup(toy):
     release(toy, using("backup", EXTERNAL), name="tools")
     toy.do(DeleteApp(app=AppKey("default", "tools")))
     toy.run(10)
+    return toy
+
+
+def test_a_deleted_app_that_has_used_the_volume_does_not_keep_a_database_at_its_trial():
+    toy = after_a_backup(after_a_trial())
+    assert (apply(toy, NAMED), toy.where("db/1")) == ((), ["n3"])
+
+
+def test_an_external_volume_that_was_copied_to_the_trial_is_not_left_for_that_of_another_app():
+    toy = left_on(after_a_trial(), "n1")
+    apply(toy, EXTERNAL)
+    down(toy)
+    release(toy, on(using("db", EXTERNAL), "node.hostname == n3"), name="staging")
+    toy.do(DeleteApp(app=AppKey("default", "staging")))
+    toy.run(10)
+    apply(toy, EXTERNAL)
+    assert toy.where("db/1") == ["n1"]
+
+
+def test_a_database_that_has_only_waited_does_not_start_empty_after_down():
+    """Nothing records which external volume a key has stood for."""
+    toy = left_on(Real(), "n3")
+    apply(toy, replace(EXTERNAL, outside_name="trial"), "node.hostname == n1")
+    down(toy)
+    after_a_backup(toy)
     warning = (
         "warning: the volume shop_data has data on n3, but db returns to n1, where it ran "
         "before. To use that data, run `orbctl down` and give the volume another key with the "

@@ -66,7 +66,7 @@ def test_volumes_may_exchange_their_keys() -> None:
     before = using("db", called("a", "x"), called("b", "y"))
     assert known(using("db", called("b", "x"), called("a", "y")), before) == before
     new = known(using("db", called("b", "x"), called("a", "z")), using("db", called("a", "x")))
-    assert new == using("db", called("a", "x"), called("b", "z"))
+    assert new == using("db", called("a", "x"), called("z", "z"))
 
 
 def test_the_volume_of_another_app_gets_another_key_than_the_former_one() -> None:

@@ -1,0 +1,79 @@
+"""Gives volumes with an explicit `name` other keys, in the specs of an app.
+
+The name identifies such a volume. Its key in the cluster can differ from that in the manifest,
+because the servers keep the first one (controlplane.api.renamed_volumes).
+"""
+
+from collections.abc import Container, Mapping
+from dataclasses import replace
+from hashlib import sha256
+
+from orb.spec import NAME_LENGTH_MAX, AppSpec, Mount, MountKind, ServiceSpec, VolumeSpec
+from orb.validate.app import VOLUME_NAME
+
+
+def own_name(volume: VolumeSpec) -> str:
+    """The volume's name in the engine if it does not depend on the key; else empty."""
+    return volume.outside_name or (volume.name if volume.external else "")
+
+
+def key_for(name: str, used: Container[str]) -> str:
+    """A key that follows from the name of a volume: the name itself, unless that is no valid key or
+    is *used*."""
+    key = name
+    while len(key) > NAME_LENGTH_MAX or not VOLUME_NAME.fullmatch(key) or key in used:
+        key = f"volume-{sha256(key.encode()).hexdigest()[:12]}"
+    return key
+
+
+def with_keys_of(held: AppSpec, declared: AppSpec, *, only_clashes: bool = False) -> AppSpec:
+    """The app as the cluster has *held* it, with the keys that its named volumes are *declared*
+    with. With *only_clashes*, a key stays unless it is declared for another volume."""
+    names = {one.name: own_name(one) for one in declared.volumes}
+    wanted = {name: key for key, name in names.items() if name}
+    moving = {
+        one.name: name
+        for one in held.volumes
+        if (name := own_name(one)) in wanted and names.get(one.name) != name
+        if one.name in names or not only_clashes
+    }
+    staying = {one.name: own_name(one) for one in held.volumes if one.name not in moving}
+    keys = {
+        key: wanted[name]
+        if staying.get(wanted[name], name) == name
+        else key_for(name, {*staying, *names})
+        for key, name in moving.items()
+    }
+    return with_keys(held, keys) if keys else held
+
+
+def with_keys(spec: AppSpec, keys: Mapping[str, str]) -> AppSpec:
+    """The app in which each volume with one of the *keys* has the new one. Of two volumes that get
+    the same key, the first stays."""
+    renamed = (_with_key(one, keys.get(one.name, one.name)) for one in reversed(spec.volumes))
+    volumes = {one.name: one for one in renamed}
+    return replace(
+        spec,
+        services=tuple(_service(service, keys) for service in spec.services),
+        volumes=tuple(volumes[name] for name in sorted(volumes)),
+    )
+
+
+def _service(service: ServiceSpec, keys: Mapping[str, str]) -> ServiceSpec:
+    container = service.task.container
+    mounts = tuple(_mount(mount, keys) for mount in container.mounts)
+    return replace(service, task=replace(service.task, container=replace(container, mounts=mounts)))
+
+
+def _mount(mount: Mount, keys: Mapping[str, str]) -> Mount:
+    key = keys.get(mount.source, mount.source)
+    if mount.kind is not MountKind.VOLUME or key == mount.source:
+        return mount
+    volume = None if mount.volume is None else _with_key(mount.volume, key)
+    return replace(mount, source=key, volume=volume)
+
+
+def _with_key(volume: VolumeSpec, key: str) -> VolumeSpec:
+    if volume.name == key:
+        return volume
+    return replace(volume, name=key, outside_name=own_name(volume))

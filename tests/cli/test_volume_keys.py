@@ -1,0 +1,77 @@
+"""The cluster keeps the first key of a volume with a `name`; the manifest may have another."""
+
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from cli.apply_release import Seen, merge_later_releases
+from orb.errors import Outdated
+from orb.manifest import load
+from orb.spec import AppSpec
+from orb.v1 import control_pb2 as pb
+from orb.v1 import types_pb2
+from orb.wire import to_message, to_record
+from tests.cli.fake_control import a_release_view
+
+MANIFEST = """
+name: shop
+services:
+  db: {{image: "db:{db}", volumes: ["{db_key}:/db"], profiles: {profiles}}}
+  cache: {{image: "cache:{cache}", volumes: ["{cache_key}:/cache"]}}
+volumes:
+  {db_key}: {{name: pg}}
+  {cache_key}: {{name: rd}}
+"""
+
+
+def manifest(db_key, cache_key, *, db=1, cache=1, profiles="[]"):
+    text = MANIFEST.format(
+        db_key=db_key, cache_key=cache_key, db=db, cache=cache, profiles=profiles
+    )
+    Path("compose.yaml").write_text(text)
+    return load([Path("compose.yaml")], environment={}).app
+
+
+def volumes(spec):
+    return {one.name: one.task.container.mounts[0].own_name for one in spec.services}
+
+
+def hold(cluster, spec, release):
+    cluster.description.Clear()
+    cluster.description.spec.CopyFrom(to_message(spec, types_pb2.AppSpec))
+    cluster.description.releases.append(to_message(a_release_view(release), types_pb2.ReleaseView))
+
+
+@pytest.fixture(autouse=True)
+def project(home, monkeypatch):
+    monkeypatch.chdir(home / "project")
+
+
+@pytest.mark.parametrize(("words", "profiles"), [(["cache"], "[]"), ([], "[tools]")])
+def test_a_service_that_stays_keeps_its_volume_if_another_one_has_its_key(
+    orbctl, cluster, words, profiles
+):
+    hold(cluster, manifest("data", "rd"), 2)
+    manifest("pgdata", "data", cache=2, profiles=profiles)
+    result = orbctl("apply", "-d", *words)
+    (request,) = cluster.asked("Apply")
+    assert volumes(to_record(request.spec, AppSpec, "spec")) == {"cache": "rd", "db": "pg"}
+    assert "replaced" not in result.stderr
+
+
+async def test_other_keys_are_no_conflict_with_the_release_of_a_colleague():
+    base, theirs = manifest("data", "rd"), manifest("data", "rd", db=2)
+    mine = to_message(manifest("pgdata", "data", cache=2), types_pb2.AppSpec)
+
+    async def describe(*_):
+        return SimpleNamespace(spec=theirs, services=(), releases=(a_release_view(3),))
+
+    async def do(request, seen):
+        if seen.release == 2:
+            raise Outdated("shop is at release 3")
+        return to_record(request.spec, AppSpec, "spec")
+
+    client, request = SimpleNamespace(describe=describe), pb.ApplyRequest(spec=mine)
+    merged = await merge_later_releases(client, request, Seen(2, base), do)
+    assert merged == manifest("pgdata", "data", db=2, cache=2)
