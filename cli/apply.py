@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from cli.apply_arguments import (
+    Arguments,
     complete_words,
     plan_file_in,
     read_arguments,
@@ -41,7 +42,7 @@ from cli.safe_output import outlast_readers
 from cli.scope import SCOPE, Scope, timeout_option, with_scope, yes_option
 from cli.screen import Screen, messages_to_stderr, note
 from cli.second_writers import share_data_option
-from cli.service_folders import service_folder
+from cli.service_folders import ServiceFolder, check_folder, service_folder
 from cli.side_effects import ask_or_warn_of
 from cli.suggestions import in_scope
 from orb.passwords import discreet
@@ -151,18 +152,14 @@ def apply(
     arguments = read_arguments(words, files)
     if plan := plan_file_in(arguments, _BESIDE_PLAN):
         return scope.run(partial(_as_planned, scope, plan, seconds, output, fetch=not no_fetch))
-    environment, here = scope.environment, scope.is_here
-    files, names = arguments.files, arguments.services
-    folder = service_folder(words, files, environment)
-    loaded = load_manifest(files, project, profiles, environment, here=here, services=names)
-    loaded = selected(loaded, names, with_needs=not no_deps)
+    environment, names = scope.environment, arguments.services
+    loaded, folder = named_manifest(scope, words, arguments, project, profiles, no_deps=no_deps)
 
     async def work(client: Client) -> None:
         from cli import images, origin, requests
 
         seen = await current_app(client, environment, loaded.app.name)
-        if folder is not None:
-            folder.check(loaded, seen.spec, keep=keep)
+        check_folder(folder, loaded, seen.spec, keep=keep)
         refuse_removal_of_orphans(seen, loaded, decided=keep or remove_orphans)
         with messages_to_stderr(output):
             options = images.ImageOptions(build=build, push=push, from_here=from_here)
@@ -219,6 +216,25 @@ async def _as_planned(
     applied = await apply_planned(client, request, base, seconds, check=declared.check_before)
     async with checking_rollbacks(client, request.environment, declared, waits=seconds is not None):
         await report_and_wait(client, request.environment, [applied], seconds, output)
+
+
+def named_manifest(
+    scope: Scope,
+    words: tuple[str, ...],
+    arguments: Arguments,
+    project: str | None,
+    profiles: tuple[str, ...],
+    *,
+    no_deps: bool,
+) -> tuple[Loaded, ServiceFolder | None]:
+    """The part of a manifest that the *words* name, and its folder if that may mean a service.
+    Raises InvalidInput, NotFound."""
+    environment, (files, names) = scope.environment, arguments
+    folder = service_folder(words, files, environment)
+    loaded = load_manifest(
+        files, project, profiles, environment, here=scope.is_here, services=names
+    )
+    return selected(loaded, names, with_needs=not no_deps), folder
 
 
 def load_manifest(

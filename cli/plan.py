@@ -10,12 +10,12 @@ import click
 
 from cli.apply import (
     from_here_option,
-    load_manifest,
+    named_manifest,
     no_deps_option,
     take_over_option,
     words_argument,
 )
-from cli.apply_arguments import plan_file_in, read_arguments, selected
+from cli.apply_arguments import plan_file_in, read_arguments
 from cli.apply_release import (
     Seen,
     current_app,
@@ -33,7 +33,7 @@ from cli.repeated_work import repeated_by_apply
 from cli.scope import SCOPE, Scope, with_scope
 from cli.screen import note
 from cli.second_writers import share_data_option
-from cli.service_folders import ServiceFolder, service_folder
+from cli.service_folders import ServiceFolder, check_folder
 from cli.suggestions import in_scope
 from orb.cluster import PlanView
 from orb.errors import InvalidInput, OrbError
@@ -119,16 +119,9 @@ def plan(
             planned = read(known, scope)
             view = scope.run(lambda client: _preview_again(client, planned))
         else:
-            folder = service_folder(words, arguments.files, scope.environment)
-            loaded = load_manifest(
-                arguments.files,
-                project,
-                profiles,
-                scope.environment,
-                here=scope.is_here,
-                services=arguments.services,
+            loaded, folder = named_manifest(
+                scope, words, arguments, project, profiles, no_deps=no_deps
             )
-            loaded = selected(loaded, arguments.services, with_needs=not no_deps)
             only, only_look = bool(arguments.services), written is None
             wishes = _Wishes(
                 reason, keep, share_data, take_over, from_here, only, only_look, remove_orphans
@@ -195,8 +188,7 @@ def _planned(
 
         environment = scope.environment
         seen = await current_app(client, environment, loaded.app.name)
-        if folder is not None:
-            folder.check(loaded, seen.spec, keep=wishes.keep)
+        check_folder(folder, loaded, seen.spec, keep=wishes.keep)
         refuse_removal_of_orphans(seen, loaded, decided=wishes.keep or wishes.remove_orphans)
         options = ImageOptions(from_here=wishes.from_here, only_look=wishes.only_look)
         app = await resolve_images(client, environment, loaded, options)

@@ -24,20 +24,6 @@ class ServiceFolder(NamedTuple):
     services: frozenset[str]
     """All services of the manifest here."""
 
-    def check(self, loaded: Loaded, now: AppSpec | None, *, keep: bool) -> None:
-        """Raises InvalidInput if the folder's manifest, which was *loaded*, would remove services
-        of the manifest here from the app as it is *now*."""
-        removes = not keep and loaded.whole is None
-        running = {one.name for one in now.services} if now and removes else set()
-        staying = {*(one.name for one in loaded.app.services), *loaded.unselected}
-        if lost := sorted(running & self.services - staying):
-            why = f"would remove {listed(lost)} of {loaded.app.name}"
-            raise _ambiguous(self.name, why)
-        note(
-            f"this applies the manifest in the folder {self.name}; for the service "
-            f"{self.name} of the manifest here, add `-f .`"
-        )
-
 
 def service_folder(
     words: Sequence[str], files: Sequence[Path], environment: str
@@ -56,6 +42,24 @@ def service_folder(
     if place and own and Path(place.file).resolve() == own.resolve():
         raise _ambiguous(word, "is only a part of the one here")
     return ServiceFolder(word, services)
+
+
+def check_folder(
+    folder: ServiceFolder | None, loaded: Loaded, now: AppSpec | None, *, keep: bool
+) -> None:
+    """Say that the manifest was *loaded* from such a folder. Raises InvalidInput if it would remove
+    services of the manifest here from the app as it is *now*."""
+    if folder is None:
+        return
+    removes = not keep and loaded.whole is None
+    running = {one.name for one in now.services} if now and removes else set()
+    staying = {*(one.name for one in loaded.app.services), *loaded.unselected}
+    if lost := sorted((running & folder.services) - staying):
+        raise _ambiguous(folder.name, f"would remove {listed(lost)} of {loaded.app.name}")
+    note(
+        f"this applies the manifest in the folder {folder.name}; for the service "
+        f"{folder.name} of the manifest here, add `-f .`"
+    )
 
 
 def _manifest_here(environment: str) -> tuple[frozenset[str], Loaded | None]:

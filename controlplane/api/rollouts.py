@@ -12,32 +12,36 @@ from controlplane.api.nodes import listed, natural
 from controlplane.api.paused_services import why_down_in_pause, why_no_return
 from controlplane.api.replicas import NO_REASON, StateReason, state_reason
 from controlplane.api.rollbacks import not_restored
-from controlplane.api.services import Count, count_of
+from controlplane.api.rollout_phases import (
+    ALL_UPDATED,
+    awaits_node,
+    completed,
+    how_far,
+    phase_of,
+    watched_ms,
+)
+from controlplane.api.services import count_of
 from controlplane.api.shares import remarks, routed_share
 from controlplane.entries import AUTHOR
-from controlplane.reconcilers.absent_nodes import awaited_nodes, awaited_until
 from controlplane.reconcilers.cluster_members import WAITS_MS_MAX, awaited_members
-from controlplane.reconcilers.deadlines import result_awaited_until
 from controlplane.reconcilers.delay_reasons import way_out, why_it_stays, why_sidecar_holds
-from controlplane.reconcilers.dependencies import awaited, unmet, why_work_is_stuck
+from controlplane.reconcilers.dependencies import unmet, why_work_is_stuck
 from controlplane.reconcilers.drain import why_it_does_not_grow
-from controlplane.reconcilers.failing import is_watched
 from controlplane.reconcilers.health import health_of
 from controlplane.reconcilers.impossible_exchange import why_exchange_waits
 from controlplane.reconcilers.long_stops import why_it_serves_on
 from controlplane.reconcilers.releases import is_settled
 from controlplane.reconcilers.replaced_servers import why_none_would_serve
 from controlplane.reconcilers.replica_tasks import stops_first
-from controlplane.reconcilers.steps import baked_at, watched_until
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.survey import look as survey_of
 from controlplane.reconcilers.taken_room import taken_room
 from controlplane.reconcilers.unmet_placement import why_no_node
 from controlplane.state.commands import UndoRelease
-from controlplane.state.former_revisions import last_done, left_by_rollback, status_for
+from controlplane.state.former_revisions import last_done, left_by_rollback
 from controlplane.state.last_tasks import is_success
 from controlplane.state.restored import target
-from controlplane.state.shares import is_in_steps, step_count, steps_of
+from controlplane.state.shares import is_in_steps, steps_of
 from controlplane.state.tables import Release, Service, State
 from controlplane.state.view import View
 from orb.cluster import RolloutView
@@ -46,7 +50,6 @@ from orb.lifecycle import Desired, ReleaseStatus
 from orb.spec import DEFAULT_ENVIRONMENT
 
 AS_IT_SHOULD_BE: Final = "as it should be"
-_ALL_UPDATED: Final = "all updated"
 START_MS: Final = Millis(5_000)
 """A younger task is still starting, so it does not count as an obstacle."""
 PHASES_MAX: Final = 5
@@ -68,7 +71,7 @@ def rollouts(look: Look, wanted: Filter) -> Iterator[RolloutView]:
             release = look.state.releases[app.key][app.release]
             health, why = health_of(survey, service)
             held = _held_by_brake(survey, service, release)
-            view = _view(look, survey, service, release, _ALL_UPDATED if held else AS_IT_SHOULD_BE)
+            view = _view(look, survey, service, release, ALL_UPDATED if held else AS_IT_SHOULD_BE)
             stays = "" if view.message else held or why_service_stays(survey, service, release)
             if stays:
                 view = replace(view, message=stays, cause=stays)
@@ -228,13 +231,13 @@ def _listed(look: Look, survey: Survey, release: Release) -> str:
             continue
         service = look.state.services[ServiceKey(*release.app, name)]
         count = count_of(look, service)
-        phase = _phase(look, survey, service, release, count)
+        phase = phase_of(look, survey, service, release, count)
         if release.status is ReleaseStatus.PAUSED:
-            phase = _how_far(look, service, count) + remarks(look.state, service, look.now)
+            phase = how_far(look, service, count) + remarks(look.state, service, look.now)
         if not phase and why_sidecar_holds(survey, service):
-            phase = _ALL_UPDATED
+            phase = ALL_UPDATED
         if held := _held_by_brake(survey, service, release):
-            phases.append(f"{name} {phase or _ALL_UPDATED} ({held})")
+            phases.append(f"{name} {phase or ALL_UPDATED} ({held})")
         elif phase and len(phases) >= PHASES_MAX:
             phases.append(name)  # it is only counted, and its obstacle may be costly to find
         elif phase:
@@ -262,9 +265,9 @@ def _view(
         service=service.key.service,
         release=release.number,
         status=release.status.name.lower(),
-        phase=_phase(look, survey, service, release, count) or last_phase,
+        phase=phase_of(look, survey, service, release, count) or last_phase,
         desired=count.desired,
-        updated=_completed(service, count) if service.spec.is_job else count.updated,
+        updated=completed(service, count) if service.spec.is_job else count.updated,
         old=_old(look.state, service),
         step=rollout.step + 1 if at_step else 0,
         steps=steps_of(service),
@@ -274,14 +277,9 @@ def _view(
         cause=why.cause,
         judged=rollout.judged,
         unjudged_steps=rollout.unjudged,
-        watched=_watched_ms(look, survey, service, release, count) > 0
-        or bool(_awaits_node(survey, service, release, count)),
+        watched=watched_ms(look, survey, service, release, count) > 0
+        or bool(awaits_node(survey, service, release, count)),
     )
-
-
-def _completed(service: Service, count: Count) -> int:
-    """How many replicas of a job have completed; none until its newest revision has begun."""
-    return count.completed if service.opened == service.revision else 0
 
 
 def _old(state: State, service: Service) -> int:
@@ -312,90 +310,3 @@ def _obstacle(look: Look, service: Service, release: Release) -> StateReason:
             if said.message:
                 return StateReason(f"{replica.key.name}: {said.message}", said.cause)
     return NO_REASON
-
-
-def _phase(look: Look, survey: Survey, service: Service, release: Release, count: Count) -> str:
-    """The phase of the service in the rollout; empty if it is up to date."""
-    status = status_for(look.state, service, release)
-    if status is ReleaseStatus.PAUSED:
-        return f"paused, {_how_far(look, service, count)}{remarks(look.state, service, look.now)}"
-    if status is not ReleaseStatus.ROLLING:
-        return status.name.lower()
-    if service.opened != service.revision:
-        what = awaited(survey, service)
-        return f"waits for {what}" if what else "begins"
-    waits = _awaits_node(survey, service, release, count)
-    return waits or _while_updated(look, survey, service, release, count)
-
-
-def _while_updated(
-    look: Look, survey: Survey, service: Service, release: Release, count: Count
-) -> str:
-    """The phase of a service whose newest revision has begun; empty if it is up to date."""
-    if service.spec.is_job:
-        done = count.completed >= count.desired
-        return "" if done else _how_far(look, service, count)
-    if is_in_steps(service):
-        return _at_step(look, survey, service, count)
-    if count.updated < count.desired:
-        return f"{count.updated} of {count.desired} updated"
-    if not is_watched(look.state, release, service):
-        return ""
-    return _while_watched(survey, service, _watched_ms(look, survey, service, release, count))
-
-
-def _awaits_node(survey: Survey, service: Service, release: Release, count: Count) -> str:
-    """The phase of a global service whose version no node can try now; else empty."""
-    if count.updated or release.status is not ReleaseStatus.ROLLING or not service.spec.is_global:
-        return ""
-    nodes = awaited_nodes(survey, service) if is_watched(survey.state, release, service) else []
-    if not nodes:
-        return ""
-    left = -(-(awaited_until(service) - survey.now) // 1000)
-    return f"waits up to {left} s for {listed(sorted(nodes, key=natural))} to try this version"
-
-
-def _while_watched(survey: Survey, service: Service, left: int) -> str:
-    """The phase of an updated service that is observed for *left* more milliseconds."""
-    if survey.now < result_awaited_until(survey, service):
-        return "all updated, watched until it completes"
-    return f"all updated, watched for another {-(-left // 1000)} s" if left > 0 else _ALL_UPDATED
-
-
-def _watched_ms(
-    look: Look, survey: Survey, service: Service, release: Release, count: Count
-) -> int:
-    """For how long the updated tasks must still be observed, in milliseconds; 0 if not at all."""
-    is_rolling = release.status is ReleaseStatus.ROLLING and service.opened == service.revision
-    is_updated = not service.spec.is_job and count.updated >= count.desired
-    if not is_rolling or not is_updated or is_in_steps(service):
-        return 0
-    if not is_watched(look.state, release, service):
-        return 0
-    until = max(watched_until(survey, service), result_awaited_until(survey, service))
-    return max(0, until - look.now)
-
-
-def _how_far(look: Look, service: Service, count: Count) -> str:
-    if service.spec.is_job:
-        return f"{_completed(service, count)} of {count.desired} completed"
-    if not is_in_steps(service):
-        return f"{count.updated} of {count.desired} updated"
-    share = routed_share(look.state, service)
-    return f"step {service.rollout.step + 1} of {step_count(service)}, {share} % of the requests"
-
-
-def _at_step(look: Look, survey: Survey, service: Service, count: Count) -> str:
-    rollout, spec = service.rollout, service.spec.rollout
-    share = _how_far(look, service, count)
-    note = remarks(look.state, service, look.now)
-    if rollout.reached_at is None or spec is None:
-        return f"{share} so far{note}: new tasks start"
-    share += note
-    if spec.approve:
-        name = service.key.app + option_for(look.state, service.key.environment)
-        return f"{share}: waits for `orbctl rollout promote {name}`"
-    left = baked_at(survey, spec, rollout.reached_at) - look.now
-    if left <= 0:
-        return f"{share}: watched longer because the numbers are not conclusive"
-    return f"{share}: watched for another {-(-left // 1000)} s"

@@ -303,9 +303,8 @@ def open_log(  # noqa: PLR0913 - the whole surroundings of a server, by keyword
     with _writable(name, directory):
         disk = _open_folder(directory, founds_alone=len(peers) == 1 and not join)
     storage = Storage(disk, settings.segment_bytes, lambda: rng.randbytes(8))
-    transport = PeerTransport(
-        name, bind, (server_tls, client_tls), rng, names=ServerNames(directory)
-    )
+    contexts = (server_tls, client_tls)
+    transport = PeerTransport(name, bind, contexts, rng, names=ServerNames(directory))
     transport.greetings, transport.configured = Greetings(software, acme_directory, mesh), first
     workers = [ThreadWorker(f"{what} of {name}", loop) for what in ("log", "snapshots")]
     around = Surroundings(

@@ -7,6 +7,7 @@ from typing import Final
 
 from controlplane.state.choices import ChooseReplicas
 from controlplane.state.own_commands import (
+    AdvanceRollout,
     AssignTasks,
     CertificateCommand,
     CorrectTimes,
@@ -34,7 +35,15 @@ from orb.lifecycle import Availability, NodeStatus, ReleaseStatus
 from orb.spec import AppSpec
 from orb.work import NodeFacts, Report
 
-__all__ = ["AssignTasks", "CreateTasks", "LoseTasks", "ReapReplicas", "ReapTasks", "StopTasks"]
+__all__ = [
+    "AdvanceRollout",
+    "AssignTasks",
+    "CreateTasks",
+    "LoseTasks",
+    "ReapReplicas",
+    "ReapTasks",
+    "StopTasks",
+]
 
 COMMANDS_PER_BATCH_MAX: Final = 20_000
 """Commands in one batch; with more, the proposer makes several batches."""
@@ -272,23 +281,6 @@ class RollBack:
     """Databases that stay if they can, because they could not start yet (`spared_databases`)."""
     upgraded: tuple[str, ...] = ()
     """Databases that keep their new version (`upgraded_databases`). Since rules 3."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class AdvanceRollout:
-    """Advance the steps of a service by exactly one.
-
-    With *reached*, all tasks of *step* are ready, and it gets its share of requests. Otherwise
-    *step* starts, and *judged* says why the previous one was accepted. With *lacked_requests*, it
-    had too few requests for its gate.
-    """
-
-    service: ServiceKey
-    revision: int
-    step: int
-    reached: bool
-    judged: str = ""
-    lacked_requests: bool = False
 
 
 # --- all --------------------------------------------------------------------------------------

@@ -170,6 +170,23 @@ class MarkWorkers:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class AdvanceRollout:
+    """Advance the steps of a service by exactly one.
+
+    With *reached*, all tasks of *step* are ready, and it gets its share of requests. Otherwise
+    *step* starts, and *judged* says why the previous one was accepted. With *lacked_requests*, it
+    had too few requests for its gate.
+    """
+
+    service: ServiceKey
+    revision: int
+    step: int
+    reached: bool
+    judged: str = ""
+    lacked_requests: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class MarkAnswered:
     """Record which revision answers the requests of a service, if its newest is still *revision*
     and has not answered yet."""

@@ -352,9 +352,7 @@ def written_name(
     for document in reversed(documents):
         for key in ("name", "application"):
             entry = document.entries.get(key)
-            if entry is None or is_null(entry.node):
-                continue
-            if isinstance(entry.node, Scalar) and entry.node.text:
+            if entry and isinstance(entry.node, Scalar) and entry.node.value not in {None, ""}:
                 substitution = Substitution(variables)
                 try:
                     found = substitution.text(entry.node.text, entry.node.place)
