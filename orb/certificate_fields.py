@@ -12,6 +12,15 @@ _CREATED: Final = re.compile(r"urn:orb:created:([0-9]{1,12})")
 """An alternative name with the time of creation in seconds. As a DNS name, `orbctl` of 0.1 would
 take it for an address of the server."""
 _COMMON_CURVES: Final = frozenset({"secp256r1", "secp384r1", "secp521r1"})
+_WEAK_SIGNATURES: Final = frozenset(
+    {
+        "1.2.840.113549.1.1.4",  # RSA with MD5
+        "1.2.840.113549.1.1.5",  # RSA with SHA-1
+        "1.3.14.3.2.29",  # the same, by an older number
+        "1.2.840.10045.4.1",  # ECDSA with SHA-1
+        "1.2.840.10040.4.3",  # DSA with SHA-1
+    }
+)
 
 
 def key_usage(*, sign_certificates: bool) -> x509.KeyUsage:
@@ -64,6 +73,13 @@ def is_self_issued(certificate: x509.Certificate) -> bool:
         return certificate.issuer == certificate.subject
     except ValueError, TypeError:
         return False
+
+
+def has_weak_signature(certificate: x509.Certificate) -> bool:
+    """Whether another certificate has signed it with SHA-1 or MD5. Nobody checks that of a root."""
+    return certificate.signature_algorithm_oid.dotted_string in _WEAK_SIGNATURES and (
+        not is_self_issued(certificate)
+    )
 
 
 def lacks_issuer(chain: list[x509.Certificate]) -> bool:

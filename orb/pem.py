@@ -138,6 +138,11 @@ def has_explicit_curve(pem: bytes) -> bool:
     return not fields.is_self_issued(first) and _EXPLICIT_CURVE in first.tbs_certificate_bytes
 
 
+def has_weak_signature(pem: bytes) -> bool:
+    """Whether a certificate of the chain is signed with SHA-1 or MD5. Raises InvalidInput."""
+    return any(map(fields.has_weak_signature, _certificates(pem)))
+
+
 def certificates_of(pem: bytes) -> bytes:
     """All certificates without the key, as PEM. Raises InvalidInput."""
     return b"".join(each.public_bytes(Encoding.PEM) for each in _certificates(pem))

@@ -15,6 +15,15 @@ class ProxyFailure(Exception):
     """The proxy could not carry out a request; the message is one line for users."""
 
 
+class RejectedCertificate(ProxyFailure):
+    """The proxy cannot load one certificate, and therefore rejects its whole configuration. Its
+    OpenSSL may be stricter than that of the agent."""
+
+    def __init__(self, message: str, digest: str) -> None:
+        super().__init__(message)
+        self.digest = digest
+
+
 class Attempts(NamedTuple):
     """A server's counters of the requests that were sent to it."""
 
@@ -169,6 +178,10 @@ class Certificates(Protocol):
 
     def want(self, digests: frozenset[str]) -> None:
         """Set the wanted certificates."""
+        ...
+
+    def drop_rejected(self, failure: ProxyFailure) -> None:
+        """Stop using a certificate if that is the cause of the failure."""
         ...
 
     def sweep(self, shown: frozenset[str]) -> None:

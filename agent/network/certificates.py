@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from agent.contents import Contents
+from agent.network.base import ProxyFailure, RejectedCertificate
 from agent.runtime.task_files import own_folder
 from orb.contents import digest_of
 from orb.ids import Millis
@@ -25,6 +26,10 @@ FOLDER_MODE: Final = 0o700
 NO_MEMORY: Final = (
     "this machine has no folder in memory for its key (a tmpfs on /run or /dev/shm): set `memory` "
     "of its agent"
+)
+REJECTED: Final = (
+    "HAProxy of this machine cannot load it, as with a signature or key that its OpenSSL finds too "
+    "weak: get a new certificate"
 )
 
 _NAME: Final = re.compile(r"([0-9a-f]{64})\.pem")
@@ -84,6 +89,21 @@ class DiskCertificates:
             if self._folder is None:
                 self.bad = dict.fromkeys(sorted(digests), NO_MEMORY)
             self._wake.set()
+
+    def drop_rejected(self, failure: ProxyFailure) -> None:
+        """Stop using a certificate if that is the cause of the failure, so that only its hosts lack
+        it. One whose file is missing or empty is fetched again instead."""
+        if not isinstance(failure, RejectedCertificate):
+            return
+        digest = failure.digest
+        if digest in self._here and digest not in self._deleted():
+            with contextlib.suppress(OSError):
+                self._path(digest).unlink()
+            self._here -= {digest}
+            self._trust.pop(digest, None)
+            self.not_elliptic -= {digest}
+            self.bad.pop(digest, None)
+            self._refuse(digest, REJECTED)
 
     def sweep(self, shown: frozenset[str]) -> None:
         """Remove certificates that are neither used nor wanted."""

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Collection, Iterable, Mapping
 
-from agent.network.base import Progress, ProxyFailure
+from agent.network.base import Progress, ProxyFailure, RejectedCertificate
 from agent.network.layout import Layout, Place
 from agent.network.route_table import Table
 from orb.ids import Millis, TaskId
@@ -108,6 +108,13 @@ class FakeCertificates:
         """Let a certificate arrive."""
         self.here |= {digest}
         self.changed()
+
+    def drop_rejected(self, failure: ProxyFailure) -> None:
+        """Make the certificate unusable that the failure names."""
+        if isinstance(failure, RejectedCertificate):
+            self.here -= {failure.digest}
+            self.bad[failure.digest] = str(failure)
+            self.changed()
 
     def sweep(self, shown: frozenset[str]) -> None:
         """Store the certificates to keep."""

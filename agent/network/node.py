@@ -257,6 +257,7 @@ class NodeNetwork:
                     await self._put(table)
                 except ProxyFailure as failure:
                     log.warning("routes are not in force", version=table.version, why=failure)
+                    self._parts.certificates.drop_rejected(failure)
                 self._is_tried.set()
 
     def _spoken(self, table: Table) -> frozenset[str]:
@@ -282,8 +283,7 @@ class NodeNetwork:
                 self._is_put.set()
             return
         layout = layout_of(table, machine)
-        # Save the routes before applying them: an agent that is killed meanwhile then starts with
-        # them.
+        # Save the routes first: an agent that is killed while it applies them starts with them.
         self._parts.store.keep(table)
         await self._parts.proxy.put(layout)
         self._parts.services.know(table)

@@ -337,6 +337,15 @@ def _rare_keys(shown: Collection[bytes]) -> Iterator[str]:
             yield pem.read(content).rare_key
 
 
+def _uses_weak_signature(shown: Collection[bytes]) -> bool:
+    """Whether an app has such a certificate already. Older versions of OpenSSL accept it."""
+    for content in shown:
+        with suppress(InvalidInput):
+            if pem.has_weak_signature(content):
+                return True
+    return False
+
+
 def _read_as_nodes_do(content: bytes, shown: Collection[bytes]) -> None:
     if pem.has_explicit_curve(content):
         why = "it has explicit curve parameters, which clients reject"
@@ -345,6 +354,9 @@ def _read_as_nodes_do(content: bytes, shown: Collection[bytes]) -> None:
     if (kind := pem.read(content).rare_key) and kind not in _rare_keys(shown):
         remedy = "Get a certificate for an RSA key, or for an ECDSA key with P-256 or P-384."
         raise InvalidInput(f"clients do not support its {kind} key", remedy=remedy)
+    if pem.has_weak_signature(content) and not _uses_weak_signature(shown):
+        why = "a certificate in it is signed with SHA-1 or MD5, which proxies and clients reject"
+        raise InvalidInput(why, remedy="Get a chain that is signed with SHA-256.")
     if why := objection_to(content):
         remedy = "Use the complete PEM files, with RSA keys of at least 2048 bits or ECDSA keys."
         raise InvalidInput(why, remedy=remedy)

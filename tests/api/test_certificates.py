@@ -304,6 +304,24 @@ def test_an_issued_certificate_with_explicit_curve_parameters_is_refused(tmp_pat
         applied(made("explicit"))
 
 
+def test_a_signature_with_sha_1_is_refused_except_that_of_a_root(tmp_path: Path) -> None:
+    def made(*more: str) -> bytes:
+        command = f"openssl req -x509 -nodes -subj /CN={HOST}{len(more)} -keyout - -newkey rsa:2048"
+        words = [*command.split(), "-addext", f"subjectAltName=DNS:{HOST}", *more]
+        return subprocess.run(words, capture_output=True, check=True, cwd=tmp_path).stdout
+
+    (tmp_path / "ca.pem").write_bytes(root := made("-sha1"))
+    applied(made("-CA", "ca.pem") + pem.certificates_of(root))
+    weak, renewed = (made("-sha1", "-CA", "ca.pem") for _ in range(2))
+    with pytest.raises(InvalidInput, match="but a certificate in it is signed with SHA-1 or MD5"):
+        applied(weak)
+
+    state, secret = State(), SecretSpec(name="cert", digest=digest_of(weak))
+    spec = shop(Ingress(host=HOST, tls="cert"), secrets=(secret,))
+    do(state, ApplyApp(environment="default", spec=spec, contents=(weak,)))
+    applied(renewed, state=state)
+
+
 def test_an_apply_looks_at_what_is_stored_too() -> None:
     state = do(State(), SetSecret(environment="default", name="cert", content=BAD))
     with pytest.raises(InvalidInput, match="does not match"):

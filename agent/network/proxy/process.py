@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Final
 
 from agent.network.addresses import Holder
-from agent.network.base import ProxyFailure
+from agent.network.base import ProxyFailure, RejectedCertificate
 from agent.network.layout import Place
 from agent.network.proxy import former_workers as former
 from agent.network.proxy.held_sockets import GIVEN, HeldSockets
@@ -47,6 +47,7 @@ ENDING_LOOKS: Final = 25
 CONNECTIONS_MAX: Final = 20_000
 _FOLLOWS: Final = re.compile("fatal|failed to start their listeners", re.IGNORECASE)
 """Errors that only follow from others."""
+_BLAMED: Final = re.compile(r"^\[ALERT\].*?\b([0-9a-f]{64})\.pem", re.MULTILINE)
 
 
 class HaproxyProcess:
@@ -83,8 +84,14 @@ class HaproxyProcess:
         candidate = self.folder / CANDIDATE_FILE
         write(candidate, text)
         code, said = await self._run(self.program, "-c", "-f", candidate.name)
-        if code:
-            raise ProxyFailure(f"HAProxy rejects its configuration: {_first_alert(said)}")
+        if not code:
+            return
+        message = f"HAProxy rejects its configuration: {_first_alert(said)}"
+        if digest := _blamed_certificate(said):
+            _, again = await self._run(self.program, "-c", "-f", candidate.name)
+            if _blamed_certificate(again) == digest:  # it was no brief lack of memory
+                raise RejectedCertificate(message, digest)
+        raise ProxyFailure(message)
 
     def use(self, text: str) -> None:
         """Write the configuration for the next start or reload."""
@@ -353,6 +360,12 @@ def write(path: Path, text: str) -> None:
         partial.replace(path)
     except OSError as error:
         raise ProxyFailure(f"cannot write {path}: {error}") from error
+
+
+def _blamed_certificate(said: str) -> str:
+    """The digest of the first certificate whose file an error names; else empty."""
+    found = _BLAMED.search(said)
+    return found[1] if found else ""
 
 
 def _first_alert(said: str, *, last: bool = False) -> str:

@@ -11,7 +11,8 @@ import grpc
 import pytest
 
 from agent.contents import Contents
-from agent.network.certificates import DiskCertificates
+from agent.network.base import RejectedCertificate
+from agent.network.certificates import REJECTED, DiskCertificates
 from agent.network.layout import Machine, layout_of
 from agent.network.proxy.config import Balancers
 from orb.contents import digest_of
@@ -170,6 +171,32 @@ def test_a_host_shows_its_own_certificate_beside_a_wildcard_with_another_kind_of
         asked = ("shop.example.com", "me.example.com", "shop.example.org", "me.example.org")
         assert [await shown_for(host, files) for host in asked] == [rsa, elliptic, elliptic, rsa]
         assert bench.proxy.shown() == hosts
+
+    with_bench(tmp_path, story)
+
+
+def test_a_certificate_that_only_haproxy_rejects_costs_no_other_host(tmp_path: Path) -> None:
+    """Every OpenSSL rejects this one, which stands for one that the agent's has accepted."""
+    keys = tmp_path / "keys"
+    good = made_by_openssl(keys, "rsa:2048")
+    bad, emptied = made_by_openssl(keys, "rsa:512"), made_by_openssl(keys, "rsa:2048")
+
+    async def story(bench: Bench) -> None:
+        kept = DiskCertificates(keys, Contents(lambda: None))
+        kept.want(kept.here)
+
+        async def put(**hosts: str) -> None:
+            rules = [Rule(host=host, target=80, certificate=one) for host, one in hosts.items()]
+            machine = Machine(addresses=(ADDRESS,), certificates=kept.here)
+            await bench.proxy.put(layout_of(a_table(a_route("web", rules=rules)), machine))
+
+        (keys / f"{emptied}.pem").write_text("")
+        for digest in (emptied, bad):
+            with pytest.raises(RejectedCertificate) as failure:
+                await put(shop=good, other=digest)
+            kept.drop_rejected(failure.value)
+        await put(shop=good, other=bad)
+        assert (bench.proxy.shown(), kept.bad) == ({"shop": good}, {bad: REJECTED})
 
     with_bench(tmp_path, story)
 

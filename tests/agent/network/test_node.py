@@ -4,7 +4,7 @@ import socket
 from collections.abc import Awaitable, Callable
 from unittest.mock import AsyncMock
 
-from agent.network.base import IdleKernel, ProxyFailure
+from agent.network.base import IdleKernel, ProxyFailure, RejectedCertificate
 from agent.network.datagrams import Datagrams
 from agent.network.fake import FakeCertificates, FakeProxy, FakeServices
 from agent.network.layout import Layout, Place
@@ -401,6 +401,26 @@ def test_a_certificate_that_cannot_be_shown_is_a_trouble_of_its_service() -> Non
         assert seen is not None
         what = "a.example cannot show its certificate: its key does not belong to its certificate"
         assert seen.troubles == (Trouble(service=WEB, message=what),)
+
+    with_bench(story)
+
+
+def test_routes_come_into_force_without_a_certificate_that_the_proxy_rejects() -> None:
+    async def story(bench: Bench) -> None:
+        put = bench.proxy.put
+
+        async def strictly(layout: Layout) -> None:
+            if any(one.certificates for one in layout.entrances):
+                raise RejectedCertificate("it is too weak", OLD)
+            await put(layout)
+
+        bench.proxy.put, bench.certificates.here = strictly, frozenset({OLD})
+        rules = (Rule(host="a.example", target=80, certificate=OLD),)
+        bench.network.take(a_message(1, a_route("web", a_target(1), rules=rules)))
+        await asyncio.sleep(0.01)
+        what = "a.example cannot show its certificate: it is too weak"
+        troubles = (Trouble(service=WEB, message=what),)
+        assert bench.network.news() == Seen(version=1, settled=1, troubles=troubles)
 
     with_bench(story)
 
