@@ -22,7 +22,8 @@ from agent.runtime.containers.host_config import (
     by_engine,
     remark_on_ipv6,
 )
-from agent.runtime.containers.open_ports import PORTS, Opening, Openings, chain_of, ports_in, rules
+from agent.runtime.containers.listeners import ports_in
+from agent.runtime.containers.open_ports import PORTS, Opening, Openings, chain_of, rules
 from agent.runtime.firewall import Firewall
 from agent.runtime.zones import HIDDEN, LABEL_ZONE, Zones
 from orb.ids import TaskId

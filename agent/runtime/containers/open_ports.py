@@ -4,17 +4,11 @@ makes them reachable.
 With Compose the containers of a network reach each other at every port. The engine publishes only
 ports that are known when a container is created. So the agent looks for further listening ports,
 and the node's firewall redirects to them as it does for published ones.
-
-The ports are read with sock_diag(7). `/proc/net/tcp` has the same data, but takes 30 ms because it
-walks through all connections of the machine.
 """
 
-import contextlib
 import errno
 import hashlib
 import socket
-import struct
-import sys
 import zlib
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
@@ -27,9 +21,9 @@ from agent.runtime.connections import is_here, ports_heard_at
 from agent.runtime.containers.body import Owner
 from agent.runtime.containers.host_config import exposed_ports
 from agent.runtime.containers.ingress_ports import IngressPorts, Routes, is_on_node
-from agent.runtime.containers.network_namespaces import within
-from agent.runtime.containers.own_sockets import OwnSockets
+from agent.runtime.containers.listeners import EPHEMERAL, Sockets
 from agent.runtime.containers.steady_ports import Found, SteadyPorts
+from agent.runtime.containers.unreached_ports import unused_addresses, why_unreached
 from agent.runtime.docker_endpoints import networks_of
 from agent.runtime.firewall import Firewall, is_behind_people, redirections
 from orb.logs import Logger
@@ -46,18 +40,6 @@ PUT_AGAIN: Final = "swept out"
 _LOCAL: Final = ("-m", "addrtype", "--dst-type", "LOCAL")
 
 log = Logger("openings")
-
-EPHEMERAL: Final = 32_768
-"""The start of the ephemeral ports, which the kernel assigns at random: no client knows them."""
-PORTS_MAX: Final = 32
-"""If one container has more ports, the highest are ignored."""
-ANSWER_SECONDS: Final = 1.0
-_SOCK_DIAG: Final = 4
-_HEADER: Final = struct.Struct("=IHHII")
-_DONE, _ERROR, _BY_FAMILY, _DUMP = 3, 2, 20, 0x301
-_LISTEN: Final = 1 << 10
-_LOOPBACK_6: Final = b"\0" * 15 + b"\1"
-_MAPPED: Final = b"\0" * 10 + b"\xff\xff"
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,6 +58,8 @@ class _Container:
     pid: int
     listens: tuple[int, ...]
     openings: tuple[Opening, ...] = ()
+    unused: frozenset[str] = frozenset()
+    """Its addresses to which no connections to its service are sent."""
 
 
 class Openings:
@@ -107,10 +91,14 @@ class Openings:
         known = self._containers.items()
         return any(self._kernel.listening(one.pid, name) != one.listens for name, one in known)
 
-    def hears(self, container: str, port: int) -> bool:
-        """Whether a container is known to listen at a port, where others reach it."""
+    def answer_at(self, container: str, port: int) -> tuple[bool, str] | None:
+        """Whether others reach a port at which a container listens, and if not, why. None if it is
+        not known to listen there."""
         known = self._containers.get(container)
-        return known is not None and port in self._kernel.listening(known.pid, container)
+        if known is None or port not in self._kernel.listening(known.pid, container):
+            return None
+        why = why_unreached(self._kernel.listeners(known.pid, container), port, known.unused)
+        return not why, why
 
     def keep(self, containers: Iterable[str]) -> None:
         """Drop all other containers."""
@@ -139,7 +127,9 @@ class Openings:
         bound = {port.container for port in running.ports if port.protocol == "tcp"}
         others = sorted(known - bound)[:NAMED_MAX]
         openings = tuple(self._openings(identity, address, {*listens, *others, *ruled} - bound))
-        self._containers[identity] = _Container(pid, listens, openings)
+        used = {address, *(port.direct for port in running.ports)}
+        unused = unused_addresses(networks_of(inspected), used)
+        self._containers[identity] = _Container(pid, listens, openings, unused)
         ports = (*running.ports, *map(self._bound, openings))
         is_quiet = not listens and running.image_port is None and self._kernel.sees(identity)
         are_watched = all(one.protocol == "tcp" and one.container < EPHEMERAL for one in ports)
@@ -298,94 +288,3 @@ def rules(chain: str, address: str, openings: Iterable[Opening]) -> str:
         "COMMIT",
     ]
     return "\n".join(lines) + "\n"
-
-
-class Sockets:
-    """Reads the sockets of each container's network; keeps a netlink socket there until
-    `forget`."""
-
-    def __init__(self) -> None:
-        self._by: dict[str, socket.socket] = {}
-        self._own = OwnSockets()
-
-    def listening(self, pid: int, container: str) -> tuple[int, ...]:
-        """The open ports that were not assigned at random."""
-        return tuple(sorted({*ports_in(self._answer(pid, container))}))[:PORTS_MAX]
-
-    def sees(self, container: str) -> bool:
-        """Whether the sockets of the container could be read at the last check."""
-        return container in self._by
-
-    def all_listening(self, pid: int, container: str) -> frozenset[int]:
-        """The TCP ports at which others can reach the network of a container."""
-        return frozenset(port for _, port in _listeners_in(self._answer(pid, container)))
-
-    def own_listening(self, pid: int, container: str, ports: Collection[int]) -> frozenset[int]:
-        """Those of the *ports* at which a process of the container listens."""
-        found = _listeners_in(self._answer(pid, container))
-        return self._own.ports(container, {inode: port for inode, port in found if port in ports})
-
-    def _answer(self, pid: int, container: str) -> bytes:
-        """The listening sockets in the network of the container whose first process is *pid*.
-        Empty if *pid* is not a process of it, because the engine has its own PID namespace."""
-        with contextlib.suppress(OSError):
-            if container not in self._by:
-                self._by[container] = within(pid, container, _socket)
-            asked = self._by[container]
-            return b"".join((*_ask(asked, socket.AF_INET), *_ask(asked, socket.AF_INET6)))
-        self.forget(container)
-        return b""
-
-    def forget(self, container: str) -> None:
-        """Close the netlink socket of an ended container."""
-        self._own.forget(container)
-        if (known := self._by.pop(container, None)) is not None:
-            known.close()
-
-
-def _socket() -> socket.socket:
-    """Open a netlink socket in the namespace of this thread."""
-    made = socket.socket(socket.AF_NETLINK, socket.SOCK_DGRAM, _SOCK_DIAG)
-    made.settimeout(ANSWER_SECONDS)
-    return made
-
-
-def _ask(asked: socket.socket, family: int) -> Iterator[bytes]:
-    body = struct.pack("=BBBBI", family, socket.IPPROTO_TCP, 0, 0, _LISTEN) + bytes(48)
-    asked.send(_HEADER.pack(_HEADER.size + len(body), _BY_FAMILY, _DUMP, 1, 0) + body)
-    is_over = False
-    while not is_over:
-        data = asked.recv(65_536)
-        yield data
-        is_over = _ends(data)
-
-
-def _messages(data: bytes) -> Iterator[tuple[int, bytes]]:
-    """The type and the body of each message."""
-    at = 0
-    while at + _HEADER.size <= len(data):
-        size, kind, *_ = _HEADER.unpack_from(data, at)
-        yield kind, data[at + _HEADER.size : at + size]
-        at += max(_HEADER.size, (size + 3) & ~3)
-
-
-def _ends(data: bytes) -> bool:
-    return not data or any(kind in {_DONE, _ERROR} for kind, _ in _messages(data))
-
-
-def ports_in(data: bytes) -> Iterator[int]:
-    """The ports of an answer that others can reach and that were not assigned at random."""
-    return (port for _, port in _listeners_in(data) if port < EPHEMERAL)
-
-
-def _listeners_in(data: bytes) -> Iterator[tuple[int, int]]:
-    """The inode and the port of each socket of an answer that others can reach."""
-    for kind, body in _messages(data):
-        if kind != _BY_FAMILY:
-            continue
-        port = int.from_bytes(body[4:6], "big")
-        address = body[8:12] if body[0] == socket.AF_INET else body[8:24]
-        address = address.removeprefix(_MAPPED)
-        is_own = address == _LOOPBACK_6 or (len(address) == 4 and address[0] == 127)
-        if not is_own:
-            yield int.from_bytes(body[68:72], sys.byteorder), port

@@ -316,9 +316,8 @@ class DockerRuntime:
         if test[0] != "TCP":
             return await self._checks.ask(found["Id"], test, timeout_ms)
         port = int(test[1])
-        if self._openings and self._openings.hears(found["Id"], port):
-            return True, ""
-        return await listens(self._engine, found, port, timeout_ms)
+        known = self._openings.answer_at(found["Id"], port) if self._openings else None
+        return known or await listens(self._engine, found, port, timeout_ms)
 
     async def close(self) -> None:
         """Disconnect from the engine; the containers keep running."""

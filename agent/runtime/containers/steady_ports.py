@@ -6,10 +6,12 @@ once, as programs do when they start. Beyond that, a port is shown once it has b
 time.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from time import monotonic
 from typing import Final, Protocol
+
+from agent.runtime.containers.listeners import Listener
 
 AT_ONCE_MAX: Final = 32
 """Ports of a container that are shown as soon as they are open."""
@@ -24,6 +26,10 @@ class Found(Protocol):
 
     def listening(self, pid: int, container: str) -> tuple[int, ...]:
         """The listening ports of the container whose first process is *pid*."""
+        ...
+
+    def listeners(self, pid: int, container: str) -> Iterable[Listener]:
+        """Its sockets that are not on loopback."""
         ...
 
     def sees(self, container: str) -> bool:
@@ -72,6 +78,10 @@ class SteadyPorts:
             shown |= {port}
         known.shown = shown
         return tuple(port for port in ports if port in shown)
+
+    def listeners(self, pid: int, container: str) -> Iterable[Listener]:
+        """Its sockets that are not on loopback, also those whose port is not shown yet."""
+        return self._found.listeners(pid, container)
 
     def sees(self, container: str) -> bool:
         """Whether the sockets of the container could be read at the last check."""
