@@ -38,7 +38,8 @@ def authority_in(directory: Path, cluster: str, *, renew: bool = False) -> tuple
         authority = Authority.load(folder)
     except NotFound:
         _refuse_other(directory, renew=renew)
-        is_own = not (directory.is_dir() and any(directory.iterdir()))
+        # An attempt on a full disk leaves the folder of the CA empty.
+        is_own = all(path == folder for path in (*directory.glob("*"), *folder.glob("*")))
         authority = Authority.create(cluster)
         authority.save(folder)
         if is_own:  # it is often made inside a project
