@@ -142,7 +142,8 @@ def _recover(config: ServerConfig) -> int:
         return EXIT_DAMAGED if isinstance(error, StorageDamaged) else EXIT_FAILED
     _say_done(
         f"server {config.name} is now the only server of its cluster, with the data up to "
-        f"entry {index:,}. Start it, and add the others with empty folders and `join`"
+        f"entry {index:,}. Start it, and add the others with empty folders and `join`; do not "
+        "recover them too"
     )
     return 0
 

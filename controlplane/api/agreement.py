@@ -19,6 +19,8 @@ def problems(agreement: LogStatus) -> Iterator[str]:
     if agreement.claimed_by:
         why = why_claimed(agreement)
         yield f"{why.message}; {why.remedy}"
+    if agreement.rivals:
+        yield of_rivals(agreement)
     if not agreement.quorum:
         yield MAJORITY_LOST
         yield from _of_data(agreement)
@@ -30,6 +32,7 @@ def problems(agreement: LogStatus) -> Iterator[str]:
     for member in agreement.members:
         yield from _of_member(agreement, member)
         yield from _of_disk(agreement, member)
+        yield from _of_links(agreement, member)
     yield from _of_versions(agreement.members)
 
 
@@ -101,6 +104,24 @@ def _of_member(agreement: LogStatus, member: Member) -> Iterator[str]:
             f"server {member.name} is still receiving the state and stores no changes yet: "
             "wait for it before you stop another server"
         )
+
+
+def _of_links(agreement: LogStatus, member: Member) -> Iterator[str]:
+    others = (one for one in agreement.members if one.name in member.unreached and one.healthy)
+    for other in others:
+        yield (
+            f"server {member.name} does not reach {other.name} at {other.address}, so an election "
+            f"can fail: check the firewalls between them; the log of {member.name} has the cause"
+        )
+
+
+def of_rivals(agreement: LogStatus) -> str:
+    """The problem of servers that have each continued alone."""
+    return (
+        f"{', '.join(agreement.rivals)} also continued alone, as after `orb-server recover` on "
+        "several servers: agents obey whichever cluster they reach, and end tasks that it lacks. "
+        "Keep one cluster; stop the other servers, and add them with empty folders and `join`"
+    )
 
 
 def _of_dates(member: Member) -> str:

@@ -39,6 +39,7 @@ class Greetings:
             client,
             directory=self._directory,
             mesh=self._mesh,
+            reads_unreached=True,
         )
 
     def note(self, peer: str, said: Hello | Known) -> None:
@@ -87,6 +88,11 @@ class Greetings:
         hello = self._hellos.get(peer)
         return hello.identity if hello else ""
 
+    def is_of_other_folder(self, peer: str, identity: str) -> bool:
+        """Whether the last greeting under the name of a member with this *identity* was not its
+        own. It may be that of the machine that it has replaced."""
+        return bool(identity) and self.identity(peer) not in {"", identity}
+
     def address(self, peer: str) -> str:
         """The address (host:port) that *peer* reports for other servers; empty if unknown."""
         hello = self._hellos.get(peer)
@@ -101,6 +107,10 @@ class Greetings:
         """The identity of this server's folder in the log of *peer*; empty if unknown."""
         hello = self._hellos.get(peer)
         return hello.expects if hello else ""
+
+    def dropped_by(self) -> list[str]:
+        """The servers that count this one as a former member, sorted."""
+        return sorted(peer for peer, hello in self._hellos.items() if hello.has_dropped)
 
     def dialled(self, peer: str) -> str:
         """The address at which *peer* reached this server."""

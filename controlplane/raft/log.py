@@ -89,6 +89,9 @@ class Member:
     """Whether it has not answered this leader for an election timeout; it may still be healthy."""
     wrong_dates: str = ""
     """Why the server that answers refuses the dates of its certificate, and the remedy."""
+    unreached: tuple[ServerName, ...] = ()
+    """The running servers to which it has had no connection for some time; only the leader knows
+    this."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,6 +141,8 @@ class LogStatus:
     claimed_by: tuple[ServerName, ...] = ()
     """While this server leads a cluster alone: the servers whose cluster has it as a member too,
     with another data folder."""
+    rivals: tuple[ServerName, ...] = ()
+    """Former members that run, and count this server as a former one: both have been recovered."""
     is_displaced: bool = False
     """Whether the path of this server's data folder no longer leads to the one that it writes."""
     grace_s: float = 0.0

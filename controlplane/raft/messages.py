@@ -140,6 +140,13 @@ class Known(Struct, frozen=True, array_like=True, tag=14):
     words: list[str]
 
 
+class Unreached(Struct, frozen=True, array_like=True, tag=15):
+    """The members to which a follower has no connection. It is no message of Raft, and is sent only
+    to a leader whose greeting has `reads_unreached`."""
+
+    names: Annotated[list[Name], Meta(max_length=64)]
+
+
 Message = (
     PreVote
     | PreVoteReply
@@ -155,6 +162,8 @@ Message = (
     | Removed
     | Stranger
 )
+Sent = Message | Unreached
+"""What follows the greetings on a connection."""
 
 
 class Hello(Struct, frozen=True, array_like=True, tag=0):
@@ -184,10 +193,14 @@ class Hello(Struct, frozen=True, array_like=True, tag=0):
     there, or if the sender does not know or report it."""
     mesh: Annotated[str, Meta(max_length=64)] = ""
     """The option `mesh` of the sender; empty if its program does not report it."""
+    reads_unreached: bool = False
+    """Whether the sender's program can read `Unreached`."""
+    has_dropped: bool = False
+    """Whether the sender is a member of its cluster, and the receiver a former one."""
 
 
 _encoder: Final = msgpack.Encoder()
-_decoder: Final = msgpack.Decoder(Message | Known)
+_decoder: Final = msgpack.Decoder(Sent | Known)
 
 
 _hello_decoder: Final = msgpack.Decoder(Hello)
@@ -202,15 +215,15 @@ def decode_hello(data: bytes) -> Hello:
     return hello
 
 
-def encode(message: Message | Hello | Known) -> bytes:
+def encode(message: Sent | Hello | Known) -> bytes:
     """Return the bytes of *message*."""
     return _encoder.encode(message)
 
 
-def decode(data: bytes) -> Message | Known:
+def decode(data: bytes) -> Sent | Known:
     """Decode a message. Raises ValueError if it is invalid."""
     try:
-        message: Message | Known = _decoder.decode(data)
+        message: Sent | Known = _decoder.decode(data)
     except (DecodeError, ValidationError, RecursionError) as error:
         raise ValueError(f"not a message between servers: {error}") from error
     return message

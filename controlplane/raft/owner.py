@@ -9,7 +9,7 @@ from typing import Final
 from controlplane.raft.core import RaftState
 from controlplane.raft.disk import FolderDisk
 from controlplane.raft.log import FIRST_RELEASE, CanRead, LogStatus
-from controlplane.raft.messages import Message
+from controlplane.raft.messages import Sent, Unreached
 from controlplane.raft.server import Server
 from controlplane.raft.snapshots import Configuration
 from controlplane.raft.status import Observer
@@ -195,8 +195,13 @@ class ClusterLog(Observer):
         _LAG.record(late_s)
         self.wake()
 
-    def _receive(self, peer: str, identity: str, message: Message) -> None:
-        self._heard[peer] = self._loop.time()
+    def _receive(self, peer: str, identity: str, message: Sent) -> None:
+        now = self._loop.time()
+        if isinstance(message, Unreached):
+            if self._server.state == RaftState.LEADER:
+                self._links.note(peer, message, self._server.answering(), now)
+            return
+        self._heard[peer] = now
         self._guard(lambda: self._server.receive(peer, identity, message))
 
     def _step(self) -> None:
@@ -209,9 +214,24 @@ class ClusterLog(Observer):
         if self._timer is not None:
             self._timer.cancel()
         self._timer = self._loop.call_at(due, self._timer_fired, due)
+        self._tell_of_links()
         self._tell_watchers()
         if self._server.failure is not None and not self._broken.done():
             self._broken.set_exception(self._server.failure)
+
+    def _tell_of_links(self) -> None:
+        server, transport = self._server, self._transport
+        if (leader := server.leader) is None or leader == server.name:
+            return
+
+        def unreached() -> list[str]:
+            others = (name for name in server.config if name != server.name)
+            return [name for name in others if not transport.connected(name)]
+
+        if (report := self._links.report(self._loop.time(), unreached)) is not None:
+            hello = transport.greetings.hello_of(leader, "")
+            if hello is not None and hello.reads_unreached:
+                transport.send(leader, report)
 
     def _guard(self, work: Callable[[], None]) -> None:
         """Run *work*; an exception ends `run` instead of only being logged."""

@@ -8,6 +8,7 @@ from controlplane.raft.core import RaftState
 from controlplane.raft.disk import FolderDisk
 from controlplane.raft.log import Beginning, CanRead, Cut, LogStatus, Member, Role, Software
 from controlplane.raft.messages import Hello
+from controlplane.raft.missing_links import MissingLinks
 from controlplane.raft.server import Server
 from controlplane.raft.transport import PeerTransport
 from orb.ids import ServerName
@@ -32,6 +33,7 @@ class Observer:
         self._loop = asyncio.get_running_loop()
         self._opened_at = self._loop.time()
         self._heard: dict[str, float] = {}
+        self._links = MissingLinks()
 
     def status(self) -> LogStatus:
         """The current status, as this server sees it."""
@@ -50,6 +52,7 @@ class Observer:
             beginning=self._beginning(),
             last=(server.journal.last_term, server.journal.last_index),
             claimed_by=self._claimed_by(),
+            rivals=self._rivals(),
             is_displaced=self._disk.is_displaced,
             grace_s=server.around.grace_s(),
         )
@@ -72,6 +75,8 @@ class Observer:
             tuple(self._software(name) for name in server.config),
             self._beginning(),
             self._claimed_by(),
+            self._rivals(),
+            [self._unreached_by(name) for name in server.config],
         )
 
     def _role(self) -> Role:
@@ -107,6 +112,15 @@ class Observer:
         if len(self._server.config) > 1 or self._server.state != RaftState.LEADER:
             return ()
         return tuple(map(ServerName, self._transport.claims.claimants(self._loop.time())))
+
+    def _rivals(self) -> tuple[ServerName, ...]:
+        transport, config = self._transport, self._server.config
+        former = (name for name in transport.greetings.dropped_by() if name not in config)
+        is_member = self._server.name in config
+        return tuple(ServerName(name) for name in former if is_member and transport.connected(name))
+
+    def _unreached_by(self, name: str) -> tuple[ServerName, ...]:
+        return tuple(map(ServerName, self._links.unreached_by(name, self._loop.time())))
 
     def _healthy(self, name: str) -> bool:
         server = self._server
@@ -154,6 +168,7 @@ class Observer:
             wrong_dates=self._transport.wrong_dates(name),
             directory=hello.directory if hello else None,
             mesh=hello.mesh if hello else "",
+            unreached=self._unreached_by(name),
         )
 
     def _software(self, name: str) -> Software | None:

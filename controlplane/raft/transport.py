@@ -16,12 +16,13 @@ from controlplane.raft.messages import (
     Append,
     Hello,
     Known,
-    Message,
     Removed,
+    Sent,
     SnapshotChunk,
     Stranger,
     encode,
 )
+from controlplane.raft.moves import has_moved, moves_of_others
 from controlplane.raft.peer_listener import PeerListener, listen
 from controlplane.raft.snapshots import Configuration
 from controlplane.raft.wire import MESSAGE_WITHIN_S, Inbound, frame
@@ -73,7 +74,7 @@ class PeerTransport:
         self._foreign: dict[str, str] = {}
         """By a member's name, the last address that was reported with another folder."""
         self._group: asyncio.TaskGroup | None = None
-        self._last: tuple[Message, bytes] | None = None
+        self._last: tuple[Sent, bytes] | None = None
         self.hello = Hello("0" * 16, bind)
         """The greeting of this server; set before `run`."""
         self.greetings = Greetings()
@@ -86,12 +87,12 @@ class PeerTransport:
         """Whether a member's program cannot read the log; it then gets no messages."""
         self.lost: Callable[[], bool] = lambda: False
         """Whether no leader is heard, so that it may be a server that our log does not know yet."""
-        self.receive: Callable[[str, str, Message], None] = lambda _peer, _identity, _message: None
+        self.receive: Callable[[str, str, Sent], None] = lambda _peer, _identity, _message: None
         self.arriving: Callable[[str], None] = lambda _peer: None
         """Called for each part of a message that is not complete yet."""
         self.changed: Callable[[], None] = lambda: None
 
-    def send(self, peer: str, message: Message) -> None:
+    def send(self, peer: str, message: Sent) -> None:
         """Send if that is possible without waiting; else the message is dropped."""
         if isinstance(message, Stranger) and message.identity != self.greetings.identity(peer):
             if message.identity in self._impostor_links:
@@ -155,7 +156,7 @@ class PeerTransport:
                 continue
             is_impostor = self._is_impostor(name, said, self._hellos_of(name, said).values())
             is_member = said.identity == self._members[name].identity
-            is_overwritten = is_member and self._has_other_folder(name)
+            is_overwritten = is_member and self.greetings.is_of_other_folder(name, said.identity)
             if self.greetings.awaits(name):  # only the address tells which greeting is its own
                 is_overwritten = said.address == self._known[name] != self.greetings.address(name)
             if is_overwritten or is_impostor != (connection in self._impostors):
@@ -197,49 +198,25 @@ class PeerTransport:
         return tuple(dict.fromkeys(place for place in places if place))
 
     def _note_moves(self) -> None:
-        """Record members whose addresses, for servers or for clients, differ from the agreed
-        ones."""
-        self.moved = {
-            name: (link.reached, self.greetings.client(name))
-            for name, link in self._links.items()
-            if name in self._known
-            and link.reached
-            and not self._has_other_folder(name)
-            and (
-                link.reached != self._known[name]
-                or self._has_new_client(name, self.greetings.address(name), link.reached)
-            )
-        }
-        mine, said = self._members.get(self._me), self.hello.address
-        if mine is None:
+        links = ((name, link) for name, link in self._links.items() if name in self._known)
+        reached = {name: link.reached for name, link in links if link.reached}
+        self.moved = moves_of_others(self._members, reached, self.greetings)
+        if (mine := self._members.get(self._me)) is None:
             return
-        if all(map(self.has_left, self._known)) and self._group is not None:
-            self.moved[self._me] = (said, self.hello.client)  # nobody else could find out
-            return
+        # Nobody else could find out that the only server has moved.
+        is_alone = all(map(self.has_left, self._known)) and self._group is not None
         dialled = {self.greetings.dialled(name) for name in self._known}
-        has_moved = said in dialled and mine.address not in dialled
-        if has_moved or (said in dialled and self._has_new_client(self._me, said, mine.address)):
-            self.moved[self._me] = (said, self.hello.client)
-
-    def _has_other_folder(self, name: str) -> bool:
-        """Whether the last greeting with a member's name was not its own. It may be that of the
-        machine that it has replaced."""
-        known, said = self._members[name].identity, self.greetings.identity(name)
-        return bool(known and said) and known != said
-
-    def _has_new_client(self, name: str, said: str, reached: str) -> bool:
-        """Whether a member reports another address for clients than the agreed one. That counts
-        only if others reach it at the address for servers that it reports, which has the same
-        host."""
-        agreed = self._members[name].client
-        reported = self.hello.client if name == self._me else self.greetings.client(name)
-        return said == reached and "" not in {agreed, reported} and agreed != reported
+        if is_alone or has_moved(mine, self.hello, dialled):
+            self.moved[self._me] = (self.hello.address, self.hello.client)
 
     def _keep_links(self) -> None:
         if self._group is None:
             return
         for name, link in self._links.items():
-            link.hello = structs.replace(self.hello, expects=self.folder_of(name))
+            is_former = name in self._known and self.has_left(name) and not self.has_left(self._me)
+            link.hello = structs.replace(
+                self.hello, expects=self.folder_of(name), has_dropped=is_former
+            )
             if name not in self._keepers:
                 self._keepers[name] = self._group.create_task(
                     link.keep(partial(self._link_changed, name)), name=f"link to {name}"
@@ -280,7 +257,7 @@ class PeerTransport:
             else:
                 self._greeted(connection, peer, said)
 
-        def received(peer: str, identity: str, message: Message) -> None:
+        def received(peer: str, identity: str, message: Sent) -> None:
             if connection not in self._callers:
                 self._received(peer, identity, message)
 
@@ -292,7 +269,7 @@ class PeerTransport:
         connection.arriving = arriving
         return connection
 
-    def _received(self, peer: str, identity: str, message: Message) -> None:
+    def _received(self, peer: str, identity: str, message: Sent) -> None:
         self.claims.heard(peer, _now())
         if self._must_ignore(peer):
             return

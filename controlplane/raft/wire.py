@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec import structs
 
-from controlplane.raft.messages import Hello, Known, Message, decode, decode_hello, encode
+from controlplane.raft.messages import Hello, Known, Sent, decode, decode_hello, encode
 from controlplane.raft.settings import MESSAGE_BYTES_MAX
 from orb.tls import common_name, end_of_peer
 
@@ -49,7 +49,7 @@ class Inbound(asyncio.Protocol):
         self,
         admit: Callable[[str, Inbound], bool],
         greeted: Callable[[str, Hello | Known], None],
-        receive: Callable[[str, str, Message], None],
+        receive: Callable[[str, str, Sent], None],
         gone: Callable[[Inbound], None],
         within_s: float = MESSAGE_WITHIN_S,
     ) -> None:

@@ -36,6 +36,18 @@ groups:
           summary: The server {{ $labels.member }} does not answer
           description: The cluster works as long as a majority of the servers runs. See `orbctl server list`.
 
+      # Followers only talk to each other in an election.
+      - alert: OrbServersApart
+        expr: >-
+          min by (cluster, member) (orb_raft_member_up and ignoring (member) orb_raft_leader_known == 1) == 0
+          and max by (cluster, member) (orb_raft_member_up and ignoring (member) orb_raft_is_leader == 1) == 1
+        for: 5m
+        keep_firing_for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: A follower does not reach the server {{ $labels.member }}
+          description: The next election can fail. Check the firewalls between the servers. `orbctl status` names both.
+
       - alert: OrbNodeDown
         expr: max by (cluster, node) (orb_node_up) == 0
         for: 1m

@@ -131,6 +131,28 @@ tests:
               summary: The server s3 does not answer
               description: The cluster works as long as a majority of the servers runs. See `orbctl server list`.
 
+  # s2 and s3 follow s1, but s3 does not reach s2. s4 is cut off, and s5 is down.
+  - interval: 1m
+    input_series:
+      - { series: 'orb_raft_is_leader{instance="s1"}', values: "1x10" }
+      - { series: 'orb_raft_leader_known{instance="s1"}', values: "1x10" }
+      - { series: 'orb_raft_leader_known{instance="s3"}', values: "1x10" }
+      - { series: 'orb_raft_leader_known{instance="s4"}', values: "0x10" }
+      - { series: 'orb_raft_member_up{instance="s1",member="s2"}', values: "1x10" }
+      - { series: 'orb_raft_member_up{instance="s1",member="s3"}', values: "1x10" }
+      - { series: 'orb_raft_member_up{instance="s1",member="s5"}', values: "0x10" }
+      - { series: 'orb_raft_member_up{instance="s3",member="s2"}', values: "0x10" }
+      - { series: 'orb_raft_member_up{instance="s3",member="s5"}', values: "0x10" }
+      - { series: 'orb_raft_member_up{instance="s4",member="s3"}', values: "0x10" }
+    alert_rule_test:
+      - alertname: OrbServersApart
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: { severity: warning, member: s2 }
+            exp_annotations:
+              summary: A follower does not reach the server s2
+              description: The next election can fail. Check the firewalls between the servers. `orbctl status` names both.
+
   # Without a leader, a server is down if nobody hears it.
   - interval: 1m
     input_series:

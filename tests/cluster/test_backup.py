@@ -77,6 +77,29 @@ async def test_a_copy_of_a_running_server_brings_the_cluster_back(tmp_path: Path
         assert starts == ["started\n", "started\nstarted\n"]
 
 
+async def test_servers_that_have_each_been_recovered_report_each_other(tmp_path: Path) -> None:
+    with a_cluster(tmp_path) as cluster:
+        await patiently(cluster.leader)
+        cluster.start_agent("n1", "--runtime=process")
+        assert await applied(cluster, "kept") == 0
+        copy_running(tmp_path / await cluster.leader(), tmp_path / "copy")
+        cluster.kill(*cluster.names)
+        for name in ("s1", "s2"):
+            shutil.rmtree(tmp_path / name)
+            shutil.copytree(tmp_path / "copy", tmp_path / name)
+            recovered(cluster, name)
+        cluster.start("s1")
+        cluster.start("s2")
+
+        async def is_reported() -> bool:
+            async with cluster.client() as client:
+                status = await client.status()
+            other = {"s1": "s2", "s2": "s1"}[status.leader]
+            return any(one.startswith(f"{other} also continued alone") for one in status.problems)
+
+        await patiently(is_reported)
+
+
 async def test_a_copy_is_not_recovered_beside_a_server_that_was_added_since(tmp_path: Path) -> None:
     """That server has newer data. A mistyped name of another one does not matter."""
     with a_cluster(tmp_path, ("s1",)) as cluster:
