@@ -31,6 +31,7 @@ from controlplane.state import (
     removed_work,
     replicas,
     scaling,
+    service_addresses,
     tasks,
     unproven,
     untried,
@@ -264,6 +265,7 @@ def drop(
     told = tasks.stop_these(state, stamp, held, reason)
     tasks.note_removal(state, held, service, idle)
     homes.remember(state, service)
+    service_addresses.remember(state, service)
     indexes.drop_service(state, service)
     return told
 

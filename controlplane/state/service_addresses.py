@@ -15,6 +15,10 @@ from orb.spec import AppSpec
 
 PLACE_FIRST: Final = 2
 """The first place for a service: 0 is the network address, 1 the DNS server of every node."""
+FORMER_PLACES_RULES: Final = 3
+"""Since these rules, a service that returns gets its former address if that is free."""
+FORMER_PLACES_MAX: Final = 2_000
+"""Removed services whose places are remembered; the oldest is dropped first."""
 
 
 def set_network(state: State, stamp: Stamp, command: SetNetwork) -> Answer:
@@ -58,9 +62,20 @@ def settle(state: State, service: Service, spec: AppSpec) -> Service:
     """The service in the app *spec* with an address and chosen ports: its previous ones, else new
     ones. There must be enough of both."""
     if not service.place:
-        state.last_place = _next_place(state)
-        service = replace(service, place=state.last_place)
+        place = state.former_places.pop(service.key, 0)
+        if place in state.places or not PLACE_FIRST <= place <= place_last(state):
+            place = state.last_place = _next_place(state)
+        service = replace(service, place=place)
     return replace(service, chosen=claims.choose(state, service, spec))
+
+
+def remember(state: State, service: Service) -> None:
+    """Keep the place of a service that goes, for its return: programs such as nginx look a name up
+    only once."""
+    if state.rules >= FORMER_PLACES_RULES and service.place:
+        state.former_places[service.key] = service.place
+        if len(state.former_places) > FORMER_PLACES_MAX:
+            del state.former_places[next(iter(state.former_places))]
 
 
 def _next_place(state: State) -> int:

@@ -28,7 +28,7 @@ from controlplane.state.vocabulary import Speaker, agreed
 from orb.address_blocks import BLOCK_PREFIX
 from orb.certificates import OWN, Account, Authority, Certificate
 from orb.errors import StorageDamaged
-from orb.ids import Millis, TaskId
+from orb.ids import Millis, ServiceKey, TaskId
 from orb.routes import SERVICE_NETWORK
 from orb.spec import TaskSpec
 
@@ -272,6 +272,10 @@ def _put_forgotten(state: State, record: tuple[str, Millis]) -> None:
     state.forgotten[record[0]] = record[1]
 
 
+def _put_former_place(state: State, record: tuple[ServiceKey, int]) -> None:
+    state.former_places[record[0]] = record[1]
+
+
 def _put_removed_node(state: State, record: RemovedNode) -> None:
     state.removed_nodes[record.facts.name] = record
 
@@ -340,6 +344,11 @@ _TABLES: Final[Mapping[str, _Table]] = {
     ),
     "removed_nodes": _Table(
         lambda state: state.removed_nodes.copy().values(), _decoder(RemovedNode), _put_removed_node
+    ),
+    "former_places": _Table(
+        lambda state: state.former_places.copy().items(),
+        _decoder(tuple[ServiceKey, int]),
+        _put_former_place,
     ),
     "events": _Table(lambda state: [*state.lasting, *state.events], _decoder(Event), _put_event),
     "clients": _Table(_clients, _decoder(_Client), _put_client),

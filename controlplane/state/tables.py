@@ -127,6 +127,8 @@ class State:
     was dated in the future (`n1 END`). Since rules 3."""
     removed_nodes: dict[NodeName, RemovedNode] = field(default_factory=dict)
     """Those with data, the latest last (controlplane.state.removed_nodes). Since rules 3."""
+    former_places: dict[ServiceKey, int] = field(default_factory=dict)
+    """The places of removed services, the latest last. Since rules 3."""
     events: deque[Event] = field(default_factory=lambda: deque(maxlen=EVENTS_MAX))
     lasting: deque[Event] = field(default_factory=lambda: deque(maxlen=EVENTS_LASTING_MAX))
     """Older events than those in *events*."""

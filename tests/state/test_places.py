@@ -2,8 +2,10 @@
 
 from dataclasses import replace
 
+import pytest
+
 from controlplane.routing.derive import route_of
-from controlplane.state import invariants, service_addresses
+from controlplane.state import invariants, service_addresses, snapshots
 from controlplane.state.apply import apply
 from controlplane.state.claims import CHOSEN_PORTS
 from controlplane.state.commands import (
@@ -17,6 +19,7 @@ from controlplane.state.commands import (
     Single,
 )
 from controlplane.state.own_commands import SetNetwork
+from controlplane.state.service_addresses import FORMER_PLACES_MAX
 from controlplane.state.tables import State
 from orb.contents import SecretSpec, digest_of
 from orb.ids import AppKey, ServiceKey
@@ -71,8 +74,36 @@ def test_the_address_of_a_service_that_is_gone_is_not_given_away_soon() -> None:
     state = State()
     do(state, declare(an_app_spec()))
     do(state, DeleteApp(app=SHOP))
+    do(state, declare(an_app_spec(name="blog")))
+    assert addresses(state) == {"blog.web": "10.210.0.3"}
+
+
+@pytest.mark.parametrize(("rules", "address"), [(3, "10.210.0.2"), (2, "10.210.0.4")])
+def test_a_service_that_returns_gets_its_address_again(rules, address) -> None:
+    state = State(rules=rules)
     do(state, declare(an_app_spec()))
-    assert addresses(state) == {"shop.web": "10.210.0.3"}
+    do(state, DeleteApp(app=SHOP))
+    do(state, declare(an_app_spec(name="blog")))
+    state = snapshots.restored(snapshots.chunks(state))
+    do(state, declare(an_app_spec()))
+    assert addresses(state) == {"blog.web": "10.210.0.3", "shop.web": address}
+
+
+@pytest.mark.parametrize("former", [2, 1_000], ids=["taken", "outside of the network"])
+def test_a_service_that_returns_gets_a_new_address_if_need_be(former) -> None:
+    state = State(former_places={ServiceKey(*SHOP, "web"): former})
+    do(state, SetNetwork(network="10.9.0.0/24"))
+    do(state, declare(an_app_spec(name="blog")))
+    do(state, declare(an_app_spec()))
+    assert addresses(state) == {"blog.web": "10.9.0.2", "shop.web": "10.9.0.3"}
+
+
+def test_the_oldest_address_of_a_removed_service_is_forgotten_first() -> None:
+    gone = [ServiceKey("default", "gone", f"s{number}") for number in range(FORMER_PLACES_MAX)]
+    state = State(former_places=dict.fromkeys(gone, 9))
+    do(state, declare(an_app_spec()))
+    do(state, DeleteApp(app=SHOP))
+    assert list(state.former_places) == [*gone[1:], ServiceKey(*SHOP, "web")]
 
 
 def test_addresses_go_round_and_one_too_many_is_refused() -> None:
