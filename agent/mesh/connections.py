@@ -1,8 +1,8 @@
 """Ends connections to containers that no longer exist.
 
-When another machine is lost, nothing closes the connections of callers on this machine: one that
-only waits for an answer would wait forever. So the agent closes its connections to containers
-there.
+When another machine is lost or starts again, nothing closes its connections on this machine: a
+caller that only waits for an answer would wait forever, and a database would keep the locks of a
+caller there. So the agent closes them.
 
 The kernel chooses a task when a connection begins. UDP has no end: a caller with one socket would
 send to the old task forever, so the kernel must forget these connections. A TCP caller without an
@@ -15,6 +15,7 @@ from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network
+from itertools import batched, islice
 from pathlib import Path
 from typing import Final
 
@@ -25,6 +26,8 @@ PER_CALL: Final = 100
 """Connections that one call of `ss` closes."""
 UNCHECKED_MAX: Final = 10
 """For more tasks, it is faster to ask first which of them have connections."""
+ABSENT_MAX: Final = 5_000
+"""Machines outside of the plan whose last boot is remembered; the oldest is dropped first."""
 
 _OVER: Final = frozenset({"SYN_SENT", "LAST_ACK", "TIME_WAIT", "CLOSE"})
 """Connection states without pending data, or without any answer."""
@@ -50,18 +53,25 @@ class Connection:
         """The connection as a filter of `ss`."""
         return f"( src {self.caller}:{self.caller_port} and dst {self.to}:{self.port} )"
 
+    @property
+    def filter_of_task(self) -> str:
+        """The same for the task's end of the connection."""
+        return f"( src {self.task} and dst {self.caller}:{self.caller_port} )"
+
 
 async def end_connections(lost: Sequence[IPv4Network], commands: Commands, proc: Path) -> None:
-    """Close all connections to the addresses in *lost*. If `ss` cannot close a caller's socket, the
-    caller gets a reset when it next sends."""
+    """Close all connections with the addresses in *lost*. If `ss` cannot close a caller's
+    socket, the caller gets a reset when it next sends."""
     try:
         listed = await commands.run("conntrack", "-L", "-p", "tcp")
     except MeshFailure:
         return
     blocks = sorted(lost)
     found = [one for one in connections(listed) if _is_in(one.task, blocks)]
-    for first in range(0, len(found), PER_CALL):
-        which = " or ".join(each.filter for each in found[first : first + PER_CALL])
+    calls = (one for one in open_connections(listed) if _is_in(IPv4Address(one.caller), blocks))
+    filters = [*(one.filter for one in found), *(one.filter_of_task for one in calls)]
+    for some in batched(filters, PER_CALL, strict=False):
+        which = " or ".join(some)
         for process in spaces(proc):
             with contextlib.suppress(MeshFailure):
                 await commands.run("nsenter", f"--net={process}/ns/net", "ss", "-K", which)
@@ -164,3 +174,23 @@ def lost(old: Plan, new: Plan) -> Sequence[IPv4Network]:
     down = (peer for peer in new.peers if peer.is_lost)
     gone = (peer for peer in down if peer.name not in kept or peer.kept < kept[peer.name])
     return [block for peer in gone for block in peer.blocks]
+
+
+class Boots:
+    """Notices machines that have started again before the servers have declared them lost. Such a
+    machine may be missing in a plan between, until it has a tunnel."""
+
+    def __init__(self) -> None:
+        self._last: dict[str, str] = {}
+
+    def restarted(self, plan: Plan) -> Sequence[IPv4Network]:
+        """The blocks of the peers that had another boot in an earlier plan."""
+        blocks: list[IPv4Network] = []
+        for peer in plan.peers:
+            before = self._last.pop(peer.name, "")
+            if peer.boot and not peer.is_lost:
+                blocks += peer.blocks if before not in {"", peer.boot} else ()
+                self._last[peer.name] = peer.boot
+        for name in [*islice(self._last, max(0, len(self._last) - len(plan.peers) - ABSENT_MAX))]:
+            del self._last[name]
+        return blocks

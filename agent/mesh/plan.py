@@ -59,6 +59,8 @@ class Peer:
     """The servers have declared it lost: connections to its containers are closed."""
     kept: int = 0
     """Its databases that still get connections, although it is lost."""
+    boot: str = ""
+    """Changes when the machine starts again; empty if unknown."""
     unknown_blocks: tuple[IPv4Network, ...] = ()
     """The blocks that this machine has got since the agent there fell silent."""
 

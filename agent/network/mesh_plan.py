@@ -341,6 +341,7 @@ def _peers(nodes: Iterable[pb.MeshNode], way: Way) -> Iterator[Peer]:
             blocks=blocks,
             is_lost=all(node.lost for node in found),
             kept=sum(node.kept for node in found),
+            boot=speaker.part.machine,
         )
 
 

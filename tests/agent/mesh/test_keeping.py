@@ -249,6 +249,43 @@ def test_connections_to_a_lost_machine_end(tmp_path: Path) -> None:
     assert (before, after) == ("shop2 10.234.1.34", "ECONNABORTED")
 
 
+@pytest.mark.parametrize("is_absent_between", [False, True])
+def test_connections_to_a_machine_that_has_started_again_end(tmp_path, is_absent_between):
+    with a_cluster(2, tmp_path) as cluster:
+        services, key = (a_service(SHOP, "shop", shop_task(2)),), cluster.peers[1].key
+        cluster.peers[1] = a_peer(2, key, boot="first")
+        cluster.put(services=services)
+        caller = follow(cluster, "shop1", "tcp")
+        before = heard(caller)
+        cluster.machines[2].run("ip", "link", "set", "eth0", "down")
+        if is_absent_between:
+            cluster.agents[1].put(a_plan(1, [], version=8))
+        cluster.agents[1].put(a_plan(1, [a_peer(2, key, boot="second")], version=9))
+        after = heard(caller)
+
+    assert (before, after) == ("shop2 10.234.1.34", "ECONNABORTED")
+
+
+def test_connections_from_a_lost_machine_end_too(tmp_path):
+    """Else a database would keep the locks of a transaction for hours."""
+
+    def held():
+        sockets = ("ss", "-Htn", "state", "established")
+        return len(cluster.machines[2].run("ip", "netns", "exec", "shop2", *sockets).splitlines())
+
+    with a_cluster(2, tmp_path) as cluster:
+        cluster.put(services=(a_service(SHOP, "shop", shop_task(2)),))
+        for caller in ("shop1", "shop2"):
+            heard(follow(cluster, caller, "tcp"))
+        before = held()
+        cluster.machines[1].run("ip", "link", "set", "eth0", "down")
+        cluster.peers[0] = a_peer(1, cluster.peers[0].key, is_lost=True)
+        cluster.agents[2].put(cluster.plan(2, services=(a_service(SHOP, "shop", shop_task(2)),)))
+        after = held()
+
+    assert (before, after) == (3, 2)
+
+
 @pytest.mark.parametrize("way", Way)
 @pytest.mark.parametrize(
     "silent",

@@ -11,9 +11,9 @@ import pytest
 
 from agent.mesh import delivery, reach
 from agent.mesh.commands import MeshFailure
-from agent.mesh.connections import Stale, end_connections, forget
+from agent.mesh.connections import Boots, Stale, end_connections, forget
 from orb.concurrency import run_until_first_ends
-from tests.agent.mesh.builders import SERVICES, SHOP, shop_task
+from tests.agent.mesh.builders import SERVICES, SHOP, a_peer, a_plan, shop_task
 from tests.virtual_time import LoopClock, run
 
 HERE = IPv4Address("127.0.0.1")
@@ -113,3 +113,12 @@ def test_health_checks_of_lost_machines_need_no_deletion(tmp_path: Path) -> None
     lost = [IPv4Network(f"10.234.{number}.0/24") for number in range(199, 0, -1)]
     run(end_connections(lost, kernel, tmp_path))
     assert kernel.deleted == [("tcp", shop_task(7)), ("tcp", shop_task(8))]
+
+
+def test_only_another_boot_of_a_machine_that_was_not_lost_counts_as_a_restart() -> None:
+    boots, states = Boots(), ["", "a", "a", "", "b", "c", "lost", "d", "d"]
+    peers = (
+        a_peer(2, "", boot="c" if one == "lost" else one, is_lost=one == "lost") for one in states
+    )
+    found = [bool(boots.restarted(a_plan(1, [peer]))) for peer in peers]
+    assert [one for one, has_restarted in zip(states, found, strict=True) if has_restarted] == ["c"]
