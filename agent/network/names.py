@@ -14,11 +14,11 @@ from itertools import product
 from typing import Final
 
 from agent.network.dns_packet import Answer, Code, Kind, Question, Service
-from agent.network.layout import Place, address_of
+from agent.network.layout import address_of
 from agent.network.route_table import Table
 from agent.runtime.names import lasting_mark, lasting_name
 from orb.container import DEFAULT_NETWORK
-from orb.ids import AppKey, ReplicaKey, ServiceKey
+from orb.ids import ReplicaKey, ServiceKey
 from orb.placeholders import SLOT_IN_NAMES
 from orb.routes import Route
 
@@ -131,18 +131,25 @@ class Names:
         """Find by the full name, `name.app.environment`."""
         rest, _, environment = name.rpartition(".")
         rest, _, app = rest.rpartition(".")
-        found = self._find(self._services, environment, app, rest, asker)
+        found = self._in_app(environment, app, rest, asker)
         return (each for each in found if asker is None or self._share(asker, each[1]))
+
+    def _in_app(
+        self, environment: str, app: str, name: str, asker: ServiceKey | None
+    ) -> list[tuple[str, Route]]:
+        """Find in one app, also by Compose's name for a container."""
+        found = [*self._find(self._services, environment, app, name, asker)]
+        if not found and name.startswith(app):
+            container = _CONTAINER.fullmatch(name.removeprefix(app))
+            service = container[1] if container else ""
+            found = [*self._find(self._services, environment, app, service, asker)]
+        return found
 
     def _relative(self, name: str, asker: ServiceKey) -> Iterator[tuple[str, Route]]:
         """Find in the asking app; else on networks that it shares with others, or in the app that
         the name contains."""
         rest, _, app = name.rpartition(".")
-        own = [*self._find(self._services, asker.environment, asker.app, name, asker)]
-        if not own and name.startswith(asker.app):
-            container = _CONTAINER.fullmatch(name.removeprefix(asker.app))
-            service = container[1] if container else ""
-            own = [*self._find(self._services, asker.environment, asker.app, service, asker)]
+        own = self._in_app(asker.environment, asker.app, name, asker)
         found = [each for each in own if self._is_there(*each, asker)]
         if not found:
             for network in filter(_is_shared, self._networks(asker)):
@@ -248,7 +255,7 @@ class Names:
         addresses: list[str] = []
         services: list[Service] = []
         exists = False
-        for what, route in found:
+        for what, route in self._without_idle([*found], asker):
             if _is_direct(what):
                 known = self._direct(route, what, asker)
                 addresses += known
@@ -269,6 +276,23 @@ class Names:
             addresses=tuple(dict.fromkeys(addresses)) if Kind.A in wants else (),
             services=tuple(dict.fromkeys(services)) if Kind.SRV in wants else (),
         )
+
+    def _without_idle(
+        self, found: list[tuple[str, Route]], asker: ServiceKey | None
+    ) -> list[tuple[str, Route]]:
+        """Of several services with one name, only those that have a container, as in Compose; all
+        if none has. One that a request wakes always counts."""
+        if len(found) < 2:
+            return found
+        running = [
+            (what, route)
+            for what, route in found
+            if route.targets
+            or route.on_demand
+            or self._here(route.service)
+            or self._members(route.service, asker)
+        ]
+        return running or found
 
     def _is_there(self, what: str, route: Route, asker: ServiceKey) -> bool:
         """Whether a service has what the selector names. Without direct connections between
@@ -359,29 +383,3 @@ def _is_shared(network: str) -> bool:
 def full_name(service: ServiceKey) -> str:
     """`web.shop.prod.orb`."""
     return f"{service.service}.{service.app}.{service.environment}.{ZONE}".lower()
-
-
-def variables(
-    table: Table, network: str, app: AppKey, answers: Callable[[Place], bool]
-) -> Mapping[str, str]:
-    """Environment variables with the addresses of an app's services, for a task without DNS:
-    `ORB_SERVICE_DB_HOST`.
-
-    Only places that answer are included. The first declared TCP port comes first if there is one:
-    a route has the ports of former versions last.
-    """
-    found: dict[str, str] = {}
-    for key in sorted(one for one in table.routes if one[:2] == app):
-        route = table.routes[key]
-        if not route.place:
-            continue
-        address = address_of(network, route.place)
-        in_order = sorted(route.listens, key=lambda listen: listen.protocol)
-        targets = dict.fromkeys(listen.target for listen in in_order)
-        ports = [port for port in targets if answers(Place(address, port))]
-        if ports:
-            name = f"ORB_SERVICE_{re.sub(r'[^A-Za-z0-9]+', '_', key.service).upper()}"
-            found[f"{name}_HOST"] = address
-            found[f"{name}_PORT"] = str(ports[0])
-            found |= {f"{name}_PORT_{port}": str(port) for port in ports}
-    return found

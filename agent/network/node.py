@@ -19,7 +19,6 @@ from agent.network.layout import (
     service_of,
     shown_in,
 )
-from agent.network.names import variables
 from agent.network.parts import pool_word
 from agent.network.problems import (
     Circles,
@@ -33,6 +32,7 @@ from agent.network.proxy.held_requests import Waiting
 from agent.network.route_table import RoutesIntake, Table
 from agent.network.server_ports import ServerPorts
 from agent.network.service_network import LOOPBACK_NETWORK
+from agent.network.service_variables import variables
 from agent.network.skipped_rules import SkippedRules
 from agent.network.store import RoutesStore
 from agent.network.traffic_log import Revisions, TrafficLog, listen

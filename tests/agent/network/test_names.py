@@ -16,7 +16,8 @@ from agent.network.dns_packet import (
     write_answer,
 )
 from agent.network.dns_server import fallbacks, resolvers_in
-from agent.network.names import Names, variables
+from agent.network.names import Names
+from agent.network.service_variables import variables
 from agent.runtime.names import NoCallers
 from orb.ids import ServiceKey
 from orb.routes import Alias, Listen, Route
@@ -402,3 +403,37 @@ def test_a_service_keeps_its_address_also_before_one_of_its_ports_is_known() -> 
     assert found(silent) == ("10.210.0.2",)
     assert found(replace(silent, on_demand=True)) == ("172.18.0.5", "172.18.0.6")
     assert found(replace(silent, networks=())) == ("172.18.0.5", "172.18.0.6")
+
+
+@pytest.mark.parametrize(
+    ("blue", "green", "places"),
+    [
+        ("ready", "ready", (2, 3)),
+        ("off", "ready", (3,)),
+        ("starting", "ready", (2, 3)),
+        ("starting elsewhere", "ready", (2, 3)),
+        ("asleep", "ready", (2, 3)),
+        ("off", "off", (2, 3)),
+    ],
+)
+def test_a_shared_alias_leads_only_to_services_with_containers(blue, green, places):
+    states = {"blue": blue, "green": green}
+    routes = (
+        a_route(name, *[a_target(place)] * (state == "ready"), place=place, names=["app"])
+        for place, (name, state) in enumerate(states.items(), 2)
+    )
+    table = a_table(*(replace(one, on_demand=states[one.service[2]] == "asleep") for one in routes))
+
+    def containers(state):
+        return lambda key, *_: {1: "172.18.0.5"} if states[key.service] == state else {}
+
+    names = Names(table, containers("starting"), members=containers("starting elsewhere"))
+    addresses = tuple(f"10.210.0.{place}" for place in places)
+    assert names.answer(question("app"), SHOP) == Answer(addresses=addresses)
+
+
+@pytest.mark.parametrize("name", ["shop-web-1", "shop_web_1"])
+def test_the_name_of_a_container_works_with_the_search_domain(name):
+    """With `ndots`, the engine passes on no name without a dot."""
+    answer = NAMES.answer(question(f"{name}.shop.default.orb"), SHOP)
+    assert answer == Answer(addresses=("10.210.0.2",))
