@@ -8,13 +8,12 @@ from cli.apply import release_option, report_and_wait, wait_for_release
 from cli.apply_release import wait_for_paused_release
 from cli.columns import view_table
 from cli.completion import complete_name
-from cli.finished_tools import followers
 from cli.formatting import coloured, local_time, now, plain
-from cli.kept_services import finished_services
 from cli.naming import COUNT_MAX, find_app, of_container_name, split_release
 from cli.older_servers import failed_replica
 from cli.output import document_option, listing, print_document, print_views, single
 from cli.queries import KEPT_MAX, AppliedRelease, Query
+from cli.restarted_services import note_left_out, repeated_by_restart, restarted_in
 from cli.rollbacks import warn_of_rollback
 from cli.safe_output import outlast_readers
 from cli.scope import Scope, timeout_option, with_scope, yes_option
@@ -202,7 +201,8 @@ def restart(
     """Replace the tasks of services or of an app, as an update does.
 
     Finished one-time tasks, such as a job that fills a database, run again only if you name them,
-    or if they depend on a restarted service with `restart: true`.
+    or if they depend on a restarted service with `restart: true`. In an app with nothing else,
+    those that have failed run again; if none has, all do except jobs.
 
     It also resumes a paused release. On a terminal, it asks first.
     """
@@ -219,7 +219,9 @@ def restart(
         if whole:
             if names:
                 await _note_service_of_same_name(client, environment, found[0].app)
-            services = await _without_finished_jobs(client, environment, found[0].app, services)
+            services = await _without_one_time_work(
+                client, environment, found[0].app, services, yes=yes
+            )
         else:
             await wait_for_paused_release(
                 client, environment, found[0].app, services, None if detach else timeout
@@ -238,28 +240,22 @@ async def _note_service_of_same_name(client: Client, environment: str, app: str)
         note(f"this restarts all of {app}; `orbctl restart {app}.{app}` restarts only that service")
 
 
-async def _without_finished_jobs(
-    client: Client, environment: str, app: str, named: Collection[str]
+async def _without_one_time_work(
+    client: Client, environment: str, app: str, named: Collection[str], *, yes: bool
 ) -> tuple[str, ...]:
-    """The services of an app without unnamed one-off ones; empty for all, or if only such exist."""
+    """The services to restart in a whole app; empty for all except jobs."""
     found = await client.describe(environment, app, "app")
     if found.spec is None:
         return ()
-    ended = finished_services(found.spec, found.services)
-    names = [one.name for one in found.spec.services]
-    once = [name for name in names if name in ended and name not in named]
-    if not once or len(once) == len(names):
-        return ()
-    restarted = tuple(name for name in names if name not in once)
-    again = followers(found.spec.services, restarted)
-    for name in (name for name in once if name in again):
-        note(f"{name} runs again, because its `depends_on` has `restart: true`")
-    left = [name for name in once if name not in again]
-    if len(left) == 1:
-        note(f"{left[0]} runs once and is not started again; name it to run it again")
-    elif left:
-        note(f"{', '.join(left)} run once and are not started again; name them to run them again")
-    return restarted
+    views = {view.name: view for view in found.services}
+    restarted = restarted_in(found.spec, views, named)
+    ask_or_warn_of(repeated_by_restart(views, restarted, named), yes=yes)
+    has_failed = any(one.current and one.status != "done" for one in found.releases)
+    if restarted:
+        retried = [name for name, view in views.items() if has_failed and view.failed]
+        note_left_out(found.spec, restarted, retried)
+    is_usual = restarted == [one.name for one in found.spec.services if not one.is_job]
+    return () if is_usual else tuple(restarted)
 
 
 @rollout.command()

@@ -1,0 +1,70 @@
+"""Chooses the services that `restart` replaces in a whole app. One-time work is left out: an old
+restore or seed would overwrite newer data."""
+
+from collections.abc import Collection, Mapping
+
+from cli.finished_tools import followers
+from cli.formatting import listed
+from cli.kept_services import finished_services
+from cli.screen import note
+from orb.cluster import ServiceView
+from orb.data_folders import has_database
+from orb.one_time_work import awaited, is_asked_for_health
+from orb.spec import AppSpec, Condition, ServiceSpec
+
+
+def restarted_in(
+    app: AppSpec, views: Mapping[str, ServiceView], named: Collection[str]
+) -> list[str]:
+    """The *named* services, and all others except one-time work. If that leaves none, those that
+    have failed; else the servers that have ended; else all except jobs."""
+    ended = finished_services(app, views.values())
+    awaited_work = awaited(app.services, Condition.COMPLETED)
+    failed = {name for name, view in views.items() if name in ended and not view.completed}
+    services = [one for one in app.services if not one.is_job]
+    servers = [one.name for one in services if one.name not in awaited_work and _serves(app, one)]
+    names = [one.name for one in services]
+    usual = [
+        name
+        for name in names
+        if name not in {*ended, *awaited_work} or (name in failed and name in servers)
+    ]
+    if usual or named:
+        return [one.name for one in app.services if one.name in {*usual, *named}]
+    return [name for name in names if name in failed] or servers or names
+
+
+def _serves(app: AppSpec, service: ServiceSpec) -> bool:
+    """Whether the manifest shows that it is a server. A restore may have a database's volume too,
+    but has a command of its own."""
+    task, container = service.task, service.task.container
+    is_checked = is_asked_for_health(task) or service.name in awaited(
+        app.services, Condition.HEALTHY
+    )
+    is_database = any(has_database(task, one.source, one.target) for one in container.mounts)
+    has_command = container.command or container.entrypoint
+    return bool(task.ports or service.ingress or is_checked or (is_database and not has_command))
+
+
+def repeated_by_restart(
+    views: Mapping[str, ServiceView], restarted: Collection[str], named: Collection[str]
+) -> str:
+    """A message if several services that have completed run again unnamed; else empty."""
+    done = (one for one in restarted if one in views and one not in named)
+    again = [one for one in done if views[one].completed and not views[one].running]
+    if len(again) < 2:
+        return ""
+    return f"{listed(again)} have finished, and this runs them again; name those that should run"
+
+
+def note_left_out(app: AppSpec, restarted: Collection[str], retried: Collection[str]) -> None:
+    """Say what happens to the other services. The release tries the *retried* ones again anyway."""
+    once = [one.name for one in app.services if one.name not in restarted]
+    again = followers(app.services, restarted)
+    for name in (name for name in once if name in again):
+        note(f"{name} runs again, because its `depends_on` has `restart: true`")
+    left = [name for name in once if name not in again and name not in retried]
+    if len(left) == 1:
+        note(f"{left[0]} runs once and is not started again; name it to run it again")
+    elif left:
+        note(f"{', '.join(left)} run once and are not started again; name them to run them again")

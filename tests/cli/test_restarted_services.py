@@ -1,0 +1,76 @@
+"""`restart APP` starts servers, also crashed ones, and leaves one-time work alone."""
+
+import pytest
+
+from orb.v1 import types_pb2
+from orb.wire import to_message
+from tests.cli.fake_control import a_release_view, a_service_view
+from tests.cli.test_keeping import describe, loaded
+
+SERVICES = {
+    "web": "{image: web}",
+    "db": "{image: postgres, restart: 'no', volumes: ['d:/var/lib/postgresql/data']}",
+    "api": "{image: api, restart: 'no', expose: [80]}",
+    "worker": "{image: worker, restart: 'no'}",
+    "restore": "{image: postgres, restart: 'no', command: [restore], "
+    "volumes: ['d:/var/lib/postgresql/data']}",
+    "seed": "{image: seed, restart: 'no'}",
+    "migrate": "{image: migrate, restart: 'no'}",
+    "app": "{image: app, depends_on: {migrate: {condition: service_completed_successfully}}}",
+    "job": "{image: job, deploy: {mode: replicated-job}}",
+}
+COUNTS = {
+    "runs": {"running": 1, "ready": 1},
+    "failed": {"running": 0, "ready": 0, "failed": 1},
+    "done": {"running": 0, "ready": 1, "completed": 1},
+}
+
+
+@pytest.fixture
+def restart(orbctl, cluster, home):
+    def run(states, *named):
+        listed = ", ".join(f"{name}: {SERVICES[name]}" for name in states)
+        app = loaded(home / "project", f"name: shop\nservices: {{{listed}}}\nvolumes: {{d: }}").app
+        views = (a_service_view(name, desired=1, **COUNTS[one]) for name, one in states.items())
+        describe(cluster, app, *views)
+        result = orbctl("restart", "-d", "shop", *named)
+        (asked,) = cluster.asked("Restart")
+        return list(asked.services), result.stderr
+
+    return run
+
+
+@pytest.mark.parametrize(
+    ("states", "restarted"),
+    [
+        ({"db": "failed", "restore": "done"}, ["db"]),
+        ({"db": "done", "restore": "done"}, ["db"]),
+        ({"api": "failed", "web": "runs", "restore": "failed"}, ["api", "web"]),
+        ({"worker": "failed", "seed": "done"}, ["worker"]),
+        ({"app": "runs", "migrate": "runs"}, ["app"]),
+        ({"seed": "done"}, []),
+    ],
+)
+def test_one_time_work_does_not_run_again_with_a_server(restart, states, restarted):
+    asked, said = restart(states)
+    assert (asked, "warning" in said) == (restarted, False)
+
+
+def test_a_job_runs_if_it_is_named_beside_its_app(restart):
+    assert restart({"web": "runs", "job": "done"}, "job")[0] == ["job", "web"]
+
+
+def test_an_app_of_finished_tasks_runs_again_with_a_warning(restart):
+    asked, said = restart({"restore": "done", "seed": "done"})
+    warning = "restore, seed have finished, and this runs them again; name those that should run"
+    assert (asked, said.splitlines()[0]) == ([], f"warning: {warning}")
+
+
+@pytest.mark.parametrize(("status", "is_left_out"), [("done", True), ("failed", False)])
+def test_failed_work_is_not_called_left_out_if_the_release_tries_it_again(
+    restart, cluster, status, is_left_out
+):
+    release = a_release_view(2, status=status)
+    cluster.description.releases.append(to_message(release, types_pb2.ReleaseView))
+    _, said = restart({"web": "runs", "seed": "failed"})
+    assert ("seed runs once and is not started again" in said) is is_left_out
