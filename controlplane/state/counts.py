@@ -2,11 +2,15 @@
 
 from collections.abc import Collection, Mapping
 from dataclasses import replace
+from typing import Final
 
 from controlplane.state import diffs
 from controlplane.state.tables import Release, State
 from orb.lifecycle import ReleaseStatus
-from orb.spec import AppSpec
+from orb.spec import AppSpec, ServiceSpec
+
+OWN_NUMBER_RULES: Final = 3
+"""Since these rules, a service that returns from autoscaling or `global` gets its former number."""
 
 
 def differ_only(old: AppSpec, new: AppSpec) -> bool:
@@ -71,3 +75,18 @@ def _with(spec: AppSpec, counts: Mapping[str, int]) -> AppSpec:
         replace(one, replicas=counts.get(one.name, one.replicas)) for one in spec.services
     )
     return replace(spec, services=services)
+
+
+def of_now(state: State, now: AppSpec, then: AppSpec) -> AppSpec:
+    """*then* with the numbers of replicas that its services have *now*. The number of one that
+    autoscales or is global says nothing: a version without that keeps its own."""
+    present = {one.name: one for one in now.services}
+
+    def number(old: ServiceSpec) -> int:
+        new = present.get(old.name, old)
+        is_chosen = (new.autoscale and not old.autoscale) or (new.is_global and not old.is_global)
+        return old.replicas if is_chosen and state.rules >= OWN_NUMBER_RULES else new.replicas
+
+    return replace(
+        then, services=tuple(replace(one, replicas=number(one)) for one in then.services)
+    )

@@ -81,7 +81,7 @@ def is_other_version(state: State, old: Release, now: Release) -> bool:
     """Whether an undo to *old* would change more than numbers of replicas."""
     if state.rules < IGNORES_NOTATION_RULES:
         return not counts.same_but_counts(old.spec, now.spec)
-    then = _with_counts_of(now.spec, with_current_secrets(state, old))
+    then = counts.of_now(state, now.spec, with_current_secrets(state, old))
     return not _is_same(state, then, now.spec)
 
 
@@ -168,7 +168,7 @@ def _with_services_undone(state: State, command: UndoRelease, now: Release) -> R
         then = _spec(state, command, state.releases[now.app][number])
         if state.rules >= KEEPS_OTHERS_RULES:
             then = beside_others(spec, then, names)
-        spec = with_services(spec, _with_counts_of(now.spec, then), names)
+        spec = with_services(spec, counts.of_now(state, now.spec, then), names)
     return replace(state.releases[now.app][max(found)], spec=spec)
 
 
@@ -192,7 +192,7 @@ def with_secrets_in_use(
     for one in (*now.spec.secrets, *own.secrets):  # others may have another content of the same one
         if one.external:
             then = externals.with_content(then, one.stored_name, one.digest)
-    then = _with_counts_of(now.spec, beside_others(now.spec, then, names))
+    then = counts.of_now(state, now.spec, beside_others(now.spec, then, names))
     return replace(before, spec=with_services(now.spec, then, names))
 
 
@@ -215,12 +215,6 @@ def _since(state: State, now: Release, part: _Part) -> Release:
                 break
             now = kept[number]
     return now
-
-
-def _with_counts_of(now: AppSpec, then: AppSpec) -> AppSpec:
-    counts = {one.name: one.replicas for one in now.services}
-    services = (replace(one, replicas=counts.get(one.name, one.replicas)) for one in then.services)
-    return replace(then, services=tuple(services))
 
 
 # --- after a failure ----------------------------------------------------------------------------

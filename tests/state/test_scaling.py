@@ -10,7 +10,7 @@ from controlplane.state.scaling import explained, that_stay, why
 from controlplane.state.tables import State
 from orb.autoscale import Autoscale, Bounds, Lag
 from orb.ids import Millis
-from orb.spec import AppSpec, ServiceSpec
+from orb.spec import AppSpec, Mode, ServiceSpec
 from tests.factories import NOW, a_service_spec, an_app_spec
 from tests.state.test_rollouts import SHOP, WEB, current, declare, do, web
 
@@ -191,3 +191,20 @@ def test_a_scale_to_0_says_that_autoscaling_starts_the_service_again() -> None:
 def test_the_reason_names_only_a_latency_that_was_measured(amount, seen):
     choice = Choice(at=NOW, old=4, metric="latency", amount=amount, target=300)
     assert why(choice) == f"{seen}, target 300 ms"
+
+
+@pytest.mark.parametrize(
+    "newer",
+    [
+        {"replicas": 1, "autoscale": AUTOSCALE},
+        {"replicas": 0, "autoscale": replace(AUTOSCALE, least=0)},
+        {"replicas": 1, "mode": Mode.GLOBAL},
+    ],
+)
+@pytest.mark.parametrize("to", [None, 1])
+def test_the_undo_of_one_service_restores_a_number_that_its_newer_version_lacks(newer, to):
+    state, service = State(), a_service_spec(replicas=4)
+    declare(state, an_app_spec(service))
+    declare(state, an_app_spec(replace(service, **newer)))
+    do(state, UndoRelease(app=SHOP, services=("web",), to=to))
+    assert state.services[WEB].spec == service
