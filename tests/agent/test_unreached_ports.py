@@ -30,12 +30,29 @@ def test_the_kernel_tells_whether_a_socket_of_ipv6_takes_ipv4_too(sockets):
 
 
 class Kernel(FakeKernel):
-    def __init__(self, address):
-        super().__init__(8000)
-        self.address = socket.inet_aton(address)
+    def __init__(self, *sockets):
+        super().__init__()
+        self.sockets = sockets
 
     def listeners(self, _pid, _container):
-        return [Listener(1, 8000, self.address, is_only_ipv6=False)]
+        return self.sockets
+
+
+async def closed():
+    return False, "closed"
+
+
+async def test_a_high_port_that_opens_during_the_probe_is_judged_too():
+    kernel = Kernel()
+    here = openings("127.0.0.1", kernel)
+    here.look(INSPECTED, a_running())
+
+    async def opens():
+        kernel.sockets = [Listener(1, 50_051, bytes(16), is_only_ipv6=True)]
+        return True, ""
+
+    why = f"it listens on [::]:50051 only, but connections arrive over IPv4: {REMEDY}"
+    assert await here.answer_at("c0ffee", 50_051, opens) == (False, why)
 
 
 NETWORKS = {
@@ -48,11 +65,16 @@ NETWORKS = {
 
 
 @pytest.mark.parametrize("network", [None, *NETWORKS])
-def test_only_an_address_that_nothing_leads_to_does_not_count(network):
+async def test_only_an_address_that_nothing_leads_to_does_not_count(network):
     address = NETWORKS[network]["IPAddress"] if network else ANY
-    here = openings("127.0.0.1", Kernel(address))
+    here = openings(
+        "127.0.0.1", Kernel(Listener(1, 8000, socket.inet_aton(address), is_only_ipv6=False))
+    )
     port = BoundPort(container=8000, host=40_000, address="127.0.0.1", direct="172.20.0.2")
     here.look({**INSPECTED, "NetworkSettings": {"Networks": NETWORKS}}, a_running(port))
     why = f"it listens on {address}:8000 only, but connections arrive on another network: {REMEDY}"
     answer = (False, why) if network == "other" else (True, "")
-    assert [here.answer_at("c0ffee", at) for at in (8000, 9)] == [answer, None]
+    assert [await here.answer_at("c0ffee", at, closed) for at in (8000, 9)] == [
+        answer,
+        (False, "closed"),
+    ]

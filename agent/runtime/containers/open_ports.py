@@ -10,7 +10,7 @@ import errno
 import hashlib
 import socket
 import zlib
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from ipaddress import ip_address
 from pathlib import Path
@@ -91,14 +91,22 @@ class Openings:
         known = self._containers.items()
         return any(self._kernel.listening(one.pid, name) != one.listens for name, one in known)
 
-    def answer_at(self, container: str, port: int) -> tuple[bool, str] | None:
-        """Whether others reach a port at which a container listens, and if not, why. None if it is
-        not known to listen there."""
-        known = self._containers.get(container)
-        if known is None or port not in self._kernel.listening(known.pid, container):
+    async def answer_at(
+        self, container: str, port: int, otherwise: Callable[[], Awaitable[tuple[bool, str]]]
+    ) -> tuple[bool, str]:
+        """Whether others reach a port of a container, and if not, why. If it is not known to listen
+        there, the answer is found *otherwise*; the port may open meanwhile."""
+        if (known := self._known_answer(container, port)) is not None:
+            return known
+        answer = await otherwise()
+        return self._known_answer(container, port) or answer
+
+    def _known_answer(self, container: str, port: int) -> tuple[bool, str] | None:
+        if (known := self._containers.get(container)) is None:
             return None
-        why = why_unreached(self._kernel.listeners(known.pid, container), port, known.unused)
-        return not why, why
+        there = [one for one in self._kernel.listeners(known.pid, container) if one.port == port]
+        why = why_unreached(there, port, known.unused)
+        return (not why, why) if there else None
 
     def keep(self, containers: Iterable[str]) -> None:
         """Drop all other containers."""

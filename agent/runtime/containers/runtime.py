@@ -316,8 +316,8 @@ class DockerRuntime:
         if test[0] != "TCP":
             return await self._checks.ask(found["Id"], test, timeout_ms)
         port = int(test[1])
-        known = self._openings.answer_at(found["Id"], port) if self._openings else None
-        return known or await listens(self._engine, found, port, timeout_ms)
+        ask = partial(listens, self._engine, found, port, timeout_ms)
+        return await (self._openings.answer_at(found["Id"], port, ask) if self._openings else ask())
 
     async def close(self) -> None:
         """Disconnect from the engine; the containers keep running."""
