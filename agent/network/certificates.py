@@ -59,6 +59,8 @@ class DiskCertificates:
         for digest in sorted(self._here):
             self._note(digest, self._path(digest).read_bytes())
         self._wanted = frozenset[str]()
+        self._suspect: tuple[str, int, int] | None = None
+        """The digest, inode and time of the file that the proxy has rejected last."""
         self._fetches: dict[str, asyncio.Task[None]] = {}
         self._wake = asyncio.Event()
 
@@ -91,18 +93,24 @@ class DiskCertificates:
             self._wake.set()
 
     def drop_rejected(self, failure: ProxyFailure) -> None:
-        """Stop using a certificate if that is the cause of the failure, so that only its hosts lack
-        it. One whose file is missing or empty is fetched again instead."""
-        if not isinstance(failure, RejectedCertificate):
+        """Stop using a certificate once the same file has caused two failures, so that only its
+        hosts lack it. One failure may be a lack of memory, or that of a file which was missing."""
+        if not isinstance(failure, RejectedCertificate) or failure.digest not in self._here:
             return
         digest = failure.digest
-        if digest in self._here and digest not in self._deleted():
+        try:
+            file = self._path(digest).stat()
+        except OSError:
+            return  # it is fetched again, like an empty one
+        before, self._suspect = self._suspect, (digest, file.st_ino, file.st_mtime_ns)
+        if file.st_size and before != self._suspect:
+            self.changed()
+        elif file.st_size:
             with contextlib.suppress(OSError):
                 self._path(digest).unlink()
             self._here -= {digest}
             self._trust.pop(digest, None)
             self.not_elliptic -= {digest}
-            self.bad.pop(digest, None)
             self._refuse(digest, REJECTED)
 
     def sweep(self, shown: frozenset[str]) -> None:

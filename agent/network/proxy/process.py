@@ -48,6 +48,7 @@ CONNECTIONS_MAX: Final = 20_000
 _FOLLOWS: Final = re.compile("fatal|failed to start their listeners", re.IGNORECASE)
 """Errors that only follow from others."""
 _BLAMED: Final = re.compile(r"^\[ALERT\].*?\b([0-9a-f]{64})\.pem", re.MULTILINE)
+"""An error that names the file of a certificate, with its digest."""
 
 
 class HaproxyProcess:
@@ -87,11 +88,8 @@ class HaproxyProcess:
         if not code:
             return
         message = f"HAProxy rejects its configuration: {_first_alert(said)}"
-        if digest := _blamed_certificate(said):
-            _, again = await self._run(self.program, "-c", "-f", candidate.name)
-            if _blamed_certificate(again) == digest:  # it was no brief lack of memory
-                raise RejectedCertificate(message, digest)
-        raise ProxyFailure(message)
+        blamed = _BLAMED.search(said)
+        raise RejectedCertificate(message, blamed[1]) if blamed else ProxyFailure(message)
 
     def use(self, text: str) -> None:
         """Write the configuration for the next start or reload."""
@@ -360,12 +358,6 @@ def write(path: Path, text: str) -> None:
         partial.replace(path)
     except OSError as error:
         raise ProxyFailure(f"cannot write {path}: {error}") from error
-
-
-def _blamed_certificate(said: str) -> str:
-    """The digest of the first certificate whose file an error names; else empty."""
-    found = _BLAMED.search(said)
-    return found[1] if found else ""
 
 
 def _first_alert(said: str, *, last: bool = False) -> str:

@@ -191,7 +191,7 @@ def test_a_certificate_that_only_haproxy_rejects_costs_no_other_host(tmp_path: P
             await bench.proxy.put(layout_of(a_table(a_route("web", rules=rules)), machine))
 
         (keys / f"{emptied}.pem").write_text("")
-        for digest in (emptied, bad):
+        for digest in (emptied, emptied, bad, bad):
             with pytest.raises(RejectedCertificate) as failure:
                 await put(shop=good, other=digest)
             kept.drop_rejected(failure.value)
