@@ -11,6 +11,7 @@ from cli.kept_services import (
     finished_services,
     notes_on_kept,
     notes_on_others,
+    refuse_reused_keys,
     refuse_to_cut_short,
     running_services,
     with_kept,
@@ -154,6 +155,7 @@ def _with_others(seen: Seen, spec: AppSpec, loaded: Loaded, *, keep: bool) -> Ap
     staying = [one for one in seen.services if keep or one.name in loaded.unselected]
     refuse_to_cut_short(now, spec, staying)
     refuse_taken_names(now, spec, whole, declared)
+    refuse_reused_keys(now, spec, whole, declared)
     views = [one for one in seen.services if one.name in (loaded.whole or loaded).unselected]
     undeclared = [one for one in staying if one.name in lacking]
     if again := repeated_tools(now, _as_held(whole, now, loaded), views, undeclared):

@@ -9,6 +9,7 @@ from orb.combined_specs import aligned, beside, by_name, files_of, missing
 from orb.errors import InvalidInput
 from orb.one_time_work import looks_like_work
 from orb.spec import AppSpec, RestartCondition, ServiceSpec
+from orb.volume_keys import reused_keys
 
 
 def with_kept(
@@ -34,6 +35,19 @@ def with_kept(
     if not kept:
         return spec
     return beside(spec, now, kept, all_parts=wanted is None)
+
+
+def refuse_reused_keys(now: AppSpec, spec: AppSpec, whole: AppSpec, declared: AppSpec) -> None:
+    """Raises InvalidInput if a service that *whole* has kept beside *spec* would get the volume of
+    another service, because the *declared* app uses its key for that."""
+    keys = [key for key in reused_keys(now, declared) if key in by_name(spec.volumes)]
+    for one in missing(whole.services, spec.services):
+        if key := next((key for key in keys if key in one.task.named_volumes), ""):
+            raise InvalidInput(
+                f"{one.name} would get another service's volume: it still uses the key {key}, "
+                "which the manifest has given to another volume",
+                remedy=f"apply {one.name} too, or choose another key for the new volume",
+            )
 
 
 def with_linked_names(spec: AppSpec, now: AppSpec, links: Collection[tuple[str, str]]) -> AppSpec:

@@ -71,6 +71,10 @@ def _lost_needs(service: ServiceSpec, whole: AppSpec) -> Iterator[str]:
     services = by_name(whole.services)
     if any(one.required and one.service not in services for one in service.depends_on):
         yield f"what {service.name} depends on"
+    mounts = (one.task.container.mounts for one in (service, services[service.name]))
+    for wanted, got in zip(*mounts, strict=True):
+        if wanted.own_name != got.own_name:
+            yield f"the volume at {wanted.target} of {service.name}"
     files = services[service.name].task.container.files
     lost = (one for one in service.task.container.files if one not in files)
     yield from (f"{one.target} of {service.name}" for one in lost)

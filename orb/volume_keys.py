@@ -34,17 +34,36 @@ def with_keys_of(held: AppSpec, declared: AppSpec, *, only_clashes: bool = False
     moving = {
         one.name: name
         for one in held.volumes
-        if (name := own_name(one)) in wanted and names.get(one.name) != name
-        if one.name in names or not only_clashes
+        if (name := own_name(one)) and names.get(one.name) != name
+        if _has_other_users(one.name, held, declared)
+        or (name in wanted and (one.name in names or not only_clashes))
     }
     staying = {one.name: own_name(one) for one in held.volumes if one.name not in moving}
     keys = {
         key: wanted[name]
-        if staying.get(wanted[name], name) == name
+        if name in wanted and staying.get(wanted[name], name) == name
         else key_for(name, {*staying, *names})
         for key, name in moving.items()
     }
     return with_keys(held, keys) if keys else held
+
+
+def reused_keys(held: AppSpec, declared: AppSpec) -> list[str]:
+    """The keys of *held* volumes that are *declared* for other volumes and other services. A volume
+    without a name cannot get another key."""
+    names = {one.name: own_name(one) for one in declared.volumes}
+    others = (one.name for one in held.volumes if names.get(one.name, "") != own_name(one))
+    return [key for key in others if _has_other_users(key, held, declared)]
+
+
+def _has_other_users(key: str, held: AppSpec, declared: AppSpec) -> bool:
+    """Whether only services that have not had the key are declared with it. It then stands for
+    another volume, and not for a new `name` that its former users must follow."""
+    before, now = (
+        {one.name for one in app.services if key in one.task.named_volumes}
+        for app in (held, declared)
+    )
+    return bool(now) and now.isdisjoint(before)
 
 
 def with_keys(spec: AppSpec, keys: Mapping[str, str]) -> AppSpec:

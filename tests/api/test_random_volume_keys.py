@@ -60,12 +60,11 @@ class World:
     def apply(self, spec, *only):
         held = releases.current(self.toy.state, AppKey("default", spec.name))
         loaded = selected(Loaded(app=spec), only, with_needs=True)
-        seen, before = Seen(1, held.spec) if held else Seen(0), self.volumes(spec.name)
+        seen = Seen(1, held.spec) if held else Seen(0)
         with suppress(InvalidInput):
             spec = with_other_services(seen, loaded.app, loaded, keep=False, only=bool(only))
             self.toy.do(with_known_keys(self.toy.state, ApplyApp(environment="default", spec=spec)))
             self._run()
-        return before
 
     def down(self, app="shop"):
         if AppKey("default", app) in self.toy.state.apps:
@@ -131,8 +130,12 @@ def history(seed):
     volumes = {"db": ("data", chance.choice(["pg", ""]))}
     for _ in range(6):
         spec = manifest(*(service(name, *volume) for name, volume in sorted(volumes.items())))
-        world.apply(spec)
         wanted = {name: own_name or f"shop.{key}" for name, (key, own_name) in volumes.items()}
+        before, first = world.volumes(), chance.choice(sorted(volumes))
+        if chance.random() < 0.4:
+            world.apply(spec, first)
+            assert {**world.volumes(), first: None} == {**before, first: None}
+        world.apply(spec)
         running = world.volumes()
         assert {name: volume for name, (volume, node) in running.items() if node} == wanted
         world.apply(spec, chance.choice(sorted(volumes)))

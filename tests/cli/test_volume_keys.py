@@ -6,6 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from cli.apply_release import Seen, merge_later_releases
+from cli.merging import clashes
 from orb.errors import Outdated
 from orb.manifest import load
 from orb.spec import AppSpec
@@ -75,3 +76,47 @@ async def test_other_keys_are_no_conflict_with_the_release_of_a_colleague():
     client, request = SimpleNamespace(describe=describe), pb.ApplyRequest(spec=mine)
     merged = await merge_later_releases(client, request, Seen(2, base), do)
     assert merged == manifest("pgdata", "data", db=2, cache=2)
+
+
+def from_text(text):
+    Path("compose.yaml").write_text(f"name: shop\n{text}")
+    return load([Path("compose.yaml")], environment={}).app
+
+
+DB = "db: {image: db, volumes: ['data:/db']}"
+CACHE = "cache: {image: cache, volumes: ['data:/cache']}"
+
+
+@pytest.mark.parametrize(
+    ("before", "expected"),
+    [(DB, {"cache": "rd", "db": "pg"}), (f"{DB}, {CACHE}", {"cache": "rd", "db": "rd"})],
+    ids=["another volume", "a shared one"],
+)
+def test_a_kept_service_follows_a_new_name_only_with_one_that_shared_the_volume(
+    orbctl, cluster, before, expected
+):
+    hold(cluster, from_text(f"services: {{{before}}}\nvolumes: {{data: {{name: pg}}}}"), 2)
+    from_text(f"services: {{{CACHE}}}\nvolumes: {{data: {{name: rd}}}}")
+    orbctl("apply", "-d", "--keep")
+    (request,) = cluster.asked("Apply")
+    assert volumes(to_record(request.spec, AppSpec, "spec")) == expected
+
+
+def test_a_merge_gives_no_service_a_volume_that_nobody_chose_for_it():
+    base, mine, theirs = (
+        from_text(f"services: {{{services}}}\nvolumes: {{data: {{name: {name}}}}}")
+        for services, name in ((DB, "pg"), (f"{DB}, {CACHE}", "pg"), (DB, "restored"))
+    )
+    assert clashes(base, mine, theirs) == ["the volume at /cache of cache"]
+
+
+def test_the_key_of_a_kept_volume_without_a_name_is_not_given_to_another(orbctl, cluster):
+    hold(cluster, from_text(f"services: {{{DB}}}\nvolumes: {{data: }}"), 2)
+    from_text(f"services: {{{CACHE}}}\nvolumes: {{data: {{name: rd}}}}")
+    result = orbctl("apply", "-d", "--keep")
+    error = (
+        "error: db would get another service's volume: it still uses the key data, which the "
+        "manifest has given to another volume"
+    )
+    assert (result.exit_code, result.stderr.splitlines()[-2]) == (2, error)
+    assert cluster.asked("Apply") == []
