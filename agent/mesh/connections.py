@@ -12,7 +12,7 @@ answer tries again at the same address.
 import contextlib
 import re
 from bisect import bisect_right
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network
 from itertools import batched, islice
@@ -59,16 +59,18 @@ class Connection:
         return f"( src {self.task} and dst {self.caller}:{self.caller_port} )"
 
 
-async def end_connections(lost: Sequence[IPv4Network], commands: Commands, proc: Path) -> None:
-    """Close all connections with the addresses in *lost*. If `ss` cannot close a caller's
-    socket, the caller gets a reset when it next sends."""
+async def end_connections(
+    lost: Sequence[IPv4Network], commands: Commands, proc: Path, callers: Sequence[IPv4Network] = ()
+) -> None:
+    """Close all connections to the addresses in *lost*, and from those in *callers*. If `ss` cannot
+    close a caller's socket, the caller gets a reset when it next sends."""
     try:
         listed = await commands.run("conntrack", "-L", "-p", "tcp")
     except MeshFailure:
         return
-    blocks = sorted(lost)
+    blocks, gone = sorted(lost), sorted(callers)
     found = [one for one in connections(listed) if _is_in(one.task, blocks)]
-    calls = (one for one in open_connections(listed) if _is_in(IPv4Address(one.caller), blocks))
+    calls = (one for one in open_connections(listed) if _is_in(IPv4Address(one.caller), gone))
     filters = [*(one.filter for one in found), *(one.filter_of_task for one in calls)]
     for some in batched(filters, PER_CALL, strict=False):
         which = " or ".join(some)
@@ -194,3 +196,19 @@ class Boots:
         for name in [*islice(self._last, max(0, len(self._last) - len(plan.peers) - ABSENT_MAX))]:
             del self._last[name]
         return blocks
+
+
+class SilentMachines:
+    """Notices lost machines that do not answer either. Where only the agent is lost, callers go on,
+    such as a standby database. They could not connect again: names need their agent."""
+
+    def __init__(self) -> None:
+        self._known: frozenset[str] = frozenset()
+
+    def new(
+        self, plan: Plan, answers: Callable[[IPv4Address], bool | None]
+    ) -> Sequence[IPv4Network]:
+        """The blocks of the peers that have become such machines since the last call."""
+        silent = [one for one in plan.peers if one.is_lost and answers(one.address) is False]
+        before, self._known = self._known, frozenset(one.name for one in silent)
+        return [block for one in silent if one.name not in before for block in one.blocks]

@@ -14,7 +14,15 @@ from typing import Final
 
 from agent.mesh import wireguard
 from agent.mesh.commands import Commands, MeshFailure, SystemCommands
-from agent.mesh.connections import Boots, end_connections, forget, forget_untranslated, lost, stale
+from agent.mesh.connections import (
+    Boots,
+    SilentMachines,
+    end_connections,
+    forget,
+    forget_untranslated,
+    lost,
+    stale,
+)
 from agent.mesh.delivery import Delivery
 from agent.mesh.firewall import Firewall, Forwarding
 from agent.mesh.ownership import Sole, recall, remember
@@ -81,7 +89,7 @@ class Mesh:
         """The plan whose firewall rules are in force."""
         self._cleaned: Plan | None = None
         """The plan for which connections to former tasks were ended last."""
-        self._boots = Boots()
+        self._boots, self._silent = Boots(), SilentMachines()
         self._tables_cleaned = 0
         """How often the firewall had made its table by then."""
         self._checked_at = clock.monotonic()
@@ -153,14 +161,15 @@ class Mesh:
             self._tables_cleaned = self._firewall.times_made
             await forget_untranslated(self._plan, self._commands)
         before, self._cleaned = self._cleaned, self._in_force
-        if self._in_force is None or before is self._in_force:
+        if (plan := self._in_force) is None:
             return
-        restarted = self._boots.restarted(self._in_force)
-        if before is None:
-            return
-        await forget([*stale(before, self._in_force)], before.service_range, self._commands)
-        if gone := [*lost(before, self._in_force), *restarted]:
-            await end_connections(gone, self._commands, PROCESSES)
+        restarted = () if before is plan else self._boots.restarted(plan)
+        gone, callers = [*restarted], [*restarted, *self._silent.new(plan, self._reach.answers)]
+        if before is not None and before is not plan:
+            await forget([*stale(before, plan)], before.service_range, self._commands)
+            gone += lost(before, plan)
+        if gone or callers:
+            await end_connections(gone, self._commands, PROCESSES, callers)
 
     async def run(self) -> None:
         """Revert changes that other programs make, until cancelled."""

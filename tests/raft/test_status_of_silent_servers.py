@@ -23,6 +23,7 @@ def log_of(world, host, heard=()):
     transport = Mock(configured=dict.fromkeys(world.hosts), connected=host.server.around.connected)
     transport.certificate_ends.return_value = None
     transport.wrong_dates.return_value = ""
+    transport.greetings.dropped_by.return_value = []
     log = ClusterLog(Mock(), "", transport, Mock(), [])
     log._server, log._loop = host.server, SimpleNamespace(time=host.server.around.clock)
     log._opened_at, log._heard = 0, {one.name: log._loop.time() for one in heard}

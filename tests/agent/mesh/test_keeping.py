@@ -266,8 +266,9 @@ def test_connections_to_a_machine_that_has_started_again_end(tmp_path, is_absent
     assert (before, after) == ("shop2 10.234.1.34", "ECONNABORTED")
 
 
-def test_connections_from_a_lost_machine_end_too(tmp_path):
-    """Else a database would keep the locks of a transaction for hours."""
+def test_connections_from_a_lost_machine_end_once_it_does_not_answer(tmp_path):
+    """Else a database would keep the locks of a transaction for hours. A standby on a machine that
+    has only lost its agent must go on."""
 
     def held():
         sockets = ("ss", "-Htn", "state", "established")
@@ -277,13 +278,15 @@ def test_connections_from_a_lost_machine_end_too(tmp_path):
         cluster.put(services=(a_service(SHOP, "shop", shop_task(2)),))
         for caller in ("shop1", "shop2"):
             heard(follow(cluster, caller, "tcp"))
-        before = held()
-        cluster.machines[1].run("ip", "link", "set", "eth0", "down")
         cluster.peers[0] = a_peer(1, cluster.peers[0].key, is_lost=True)
-        cluster.agents[2].put(cluster.plan(2, services=(a_service(SHOP, "shop", shop_task(2)),)))
-        after = held()
+        plan = cluster.plan(2, services=(a_service(SHOP, "shop", shop_task(2)),))
+        cluster.agents[2].put(plan)
+        without_agent = held()
+        cluster.machines[1].run("ip", "link", "set", "eth0", "down")
+        eventually(lambda: cluster.agents[2].put(plan) and held() < without_agent)
+        without_machine = held()
 
-    assert (before, after) == (3, 2)
+    assert (without_agent, without_machine) == (3, 2)  # both ends of its own call stay
 
 
 @pytest.mark.parametrize("way", Way)

@@ -85,6 +85,7 @@ def test_a_plan_has_the_other_machines_and_the_networks_of_this_one() -> None:
                 endpoint=ip_address("192.0.2.7"),
                 address=IPv4Address("10.9.2.1"),
                 blocks=(IPv4Network("10.9.2.0/26"),),
+                boot="there",
             ),
             Peer(
                 name="n4",
@@ -92,6 +93,7 @@ def test_a_plan_has_the_other_machines_and_the_networks_of_this_one() -> None:
                 address=IPv4Address("10.8.0.1"),
                 blocks=(IPv4Network("10.8.0.0/26"),),
                 is_lost=True,
+                boot="else",
             ),
         ),
         zones=(
