@@ -16,22 +16,26 @@ from orb.spec import AppSpec, Condition, ServiceSpec
 def restarted_in(
     app: AppSpec, views: Mapping[str, ServiceView], named: Collection[str]
 ) -> list[str]:
-    """The *named* services, and all others except one-time work. If that leaves none, those that
-    have failed; else the servers that have ended; else all except jobs."""
+    """The *named* services, and all others except one-time work. If nothing runs: the servers, and
+    what has failed and may be a worker; without any of these, all except jobs."""
     ended = finished_services(app, views.values())
-    awaited_work = awaited(app.services, Condition.COMPLETED)
-    failed = {name for name, view in views.items() if name in ended and not view.completed}
+    work = awaited(app.services, Condition.COMPLETED)
+    failed = {name for name in ended if (one := views.get(name)) and one.desired > one.completed}
     services = [one for one in app.services if not one.is_job]
-    servers = [one.name for one in services if one.name not in awaited_work and _serves(app, one)]
+    servers = {one.name for one in services if one.name not in work and _serves(app, one)}
     names = [one.name for one in services]
-    usual = [
-        name
-        for name in names
-        if name not in {*ended, *awaited_work} or (name in failed and name in servers)
-    ]
-    if usual or named:
-        return [one.name for one in app.services if one.name in {*usual, *named}]
-    return [name for name in names if name in failed] or servers or names
+    chosen = {name for name in names if name not in {*ended, *work}}
+    if chosen or named:
+        chosen |= {*named, *(servers & failed)}
+    else:
+        tools = {one.name for one in services if one.name in work or _has_database(one)}
+        chosen = servers | (failed.intersection(names) - (tools if servers else set()))
+    return [one.name for one in app.services if one.name in chosen] or names
+
+
+def _has_database(service: ServiceSpec) -> bool:
+    task = service.task
+    return any(has_database(task, one.source, one.target) for one in task.container.mounts)
 
 
 def _serves(app: AppSpec, service: ServiceSpec) -> bool:
@@ -41,9 +45,8 @@ def _serves(app: AppSpec, service: ServiceSpec) -> bool:
     is_checked = is_asked_for_health(task) or service.name in awaited(
         app.services, Condition.HEALTHY
     )
-    is_database = any(has_database(task, one.source, one.target) for one in container.mounts)
-    has_command = container.command or container.entrypoint
-    return bool(task.ports or service.ingress or is_checked or (is_database and not has_command))
+    is_database = _has_database(service) and not (container.command or container.entrypoint)
+    return bool(task.ports or service.ingress or is_checked or is_database)
 
 
 def repeated_by_restart(

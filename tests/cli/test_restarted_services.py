@@ -23,6 +23,7 @@ COUNTS = {
     "runs": {"running": 1, "ready": 1},
     "failed": {"running": 0, "ready": 0, "failed": 1},
     "done": {"running": 0, "ready": 1, "completed": 1},
+    "off": {"desired": 0, "running": 0, "ready": 0},
 }
 
 
@@ -31,7 +32,9 @@ def restart(orbctl, cluster, home):
     def run(states, *named):
         listed = ", ".join(f"{name}: {SERVICES[name]}" for name in states)
         app = loaded(home / "project", f"name: shop\nservices: {{{listed}}}\nvolumes: {{d: }}").app
-        views = (a_service_view(name, desired=1, **COUNTS[one]) for name, one in states.items())
+        views = (
+            a_service_view(name, **{"desired": 1} | COUNTS[one]) for name, one in states.items()
+        )
         describe(cluster, app, *views)
         result = orbctl("restart", "-d", "shop", *named)
         (asked,) = cluster.asked("Restart")
@@ -46,6 +49,10 @@ def restart(orbctl, cluster, home):
         ({"db": "failed", "restore": "done"}, ["db"]),
         ({"db": "done", "restore": "done"}, ["db"]),
         ({"api": "failed", "web": "runs", "restore": "failed"}, ["api", "web"]),
+        ({"db": "done", "restore": "failed"}, ["db"]),
+        ({"db": "done", "api": "failed", "seed": "done"}, ["api", "db"]),
+        ({"db": "done", "worker": "failed", "seed": "done"}, ["db", "worker"]),
+        ({"worker": "off", "api": "done"}, ["api"]),
         ({"worker": "failed", "seed": "done"}, ["worker"]),
         ({"app": "runs", "migrate": "runs"}, ["app"]),
         ({"seed": "done"}, []),
