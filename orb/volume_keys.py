@@ -57,10 +57,15 @@ def reused_keys(held: AppSpec, declared: AppSpec) -> list[str]:
 
 
 def _has_other_users(key: str, held: AppSpec, declared: AppSpec) -> bool:
-    """Whether only services that have not had the key are declared with it. It then stands for
-    another volume, and not for a new `name` that its former users must follow."""
+    """Whether the key is declared only for mounts that have not had it. It then stands for another
+    volume, and not for a new `name` that its former users must follow."""
     before, now = (
-        {one.name for one in app.services if key in one.task.named_volumes}
+        {
+            (one.name, mount.target)
+            for one in app.services
+            for mount in one.task.container.mounts
+            if mount.kind is MountKind.VOLUME and mount.source == key
+        }
         for app in (held, declared)
     )
     return bool(now) and now.isdisjoint(before)

@@ -120,3 +120,19 @@ def test_the_key_of_a_kept_volume_without_a_name_is_not_given_to_another(orbctl,
     )
     assert (result.exit_code, result.stderr.splitlines()[-2]) == (2, error)
     assert cluster.asked("Apply") == []
+
+
+def test_a_backup_of_both_volumes_does_not_make_them_shared(orbctl, cluster):
+    def app(db, cache, name):
+        mounts = {"db": f"'{db}:/db'", "cache": f"'{cache}:/cache'"}
+        mounts["tool"] = ", ".join(mounts.values())
+        services = ", ".join(f"{k}: {{image: {k}, volumes: [{v}]}}" for k, v in mounts.items())
+        declared = f"{db}: {{name: {name}}}, {cache}: {{name: rd}}"
+        return from_text(f"services: {{{services}}}\nvolumes: {{{declared}}}")
+
+    hold(cluster, app("data", "rd", "pg"), 2)
+    app("pgdata", "data", "pg2")
+    orbctl("apply", "-d", "cache")
+    (request,) = cluster.asked("Apply")
+    sent = to_record(request.spec, AppSpec, "spec")
+    assert volumes(sent) | {"tool": ""} == {"cache": "rd", "db": "pg", "tool": ""}
