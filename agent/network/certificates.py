@@ -93,8 +93,8 @@ class DiskCertificates:
             self._wake.set()
 
     def drop_rejected(self, failure: ProxyFailure) -> None:
-        """Stop using a certificate once the same file has caused two failures, so that only its
-        hosts lack it. One failure may be a lack of memory, or that of a file which was missing."""
+        """Stop using a certificate once the same file has caused two failures in a row, so that
+        only its hosts lack it. A single one may be a lack of memory, or a file that was missing."""
         if not isinstance(failure, RejectedCertificate) or failure.digest not in self._here:
             return
         digest = failure.digest
@@ -114,7 +114,9 @@ class DiskCertificates:
             self._refuse(digest, REJECTED)
 
     def sweep(self, shown: frozenset[str]) -> None:
-        """Remove certificates that are neither used nor wanted."""
+        """Remove certificates that are neither used nor wanted, after the proxy has accepted its
+        configuration."""
+        self._suspect = None
         unused = self._here - shown - self._wanted
         for digest in sorted(unused):
             self._path(digest).unlink(missing_ok=True)

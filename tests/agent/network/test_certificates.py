@@ -11,6 +11,7 @@ import pytest
 
 from agent.contents import Contents
 from agent.network import certificates
+from agent.network.base import RejectedCertificate
 from agent.network.certificates import NO_MEMORY, DiskCertificates
 from orb import pem
 from orb.contents import digest_of
@@ -44,6 +45,16 @@ class Bench:
         self.contents.take([content])
         async with asyncio.timeout(5):
             await self.changed.wait()
+
+
+def test_failures_with_a_success_between_do_not_reject_a_certificate(tmp_path: Path) -> None:
+    digest = digest_of(PAIR)
+    (tmp_path / f"{digest}.pem").write_bytes(PAIR)
+    kept = DiskCertificates(tmp_path, Contents(lambda: None))
+    for _ in range(2):
+        kept.drop_rejected(RejectedCertificate("out of memory", digest))
+        kept.sweep(frozenset({digest}))
+    assert (kept.here, kept.bad) == ({digest}, {})
 
 
 def with_bench(folder: Path | None, story: Callable[[Bench], Awaitable[None]]) -> None:
