@@ -150,6 +150,15 @@ class _Finder:
         received = all(copy.received for copy in copies)
         return pb.ImageAnswer(pin=pin, platform=copies[0].platform, received=received)
 
+    def _askers(self) -> Sequence[NodeName]:
+        """The nodes that ask a registry, from all over the list: neighbours by name, such as all
+        database nodes, often share a firewall. Those without an engine come last."""
+        last = len(self._nodes) - len(self._without_engine) - 1
+        if last < REGISTRY_TRIES_MAX:
+            return self._nodes[:REGISTRY_TRIES_MAX]
+        turns = range(REGISTRY_TRIES_MAX)
+        return [self._nodes[turn * last // (REGISTRY_TRIES_MAX - 1)] for turn in turns]
+
     async def _in_registry(self, question: pb.ImageQuestion) -> pb.ImageAnswer:
         host = host_of(question.image)
         ask = agent_pb2.AskImage(
@@ -159,7 +168,7 @@ class _Finder:
             login=logins.stored(self._state, self._environment, host),
         )
         why = f"{host} did not get the request"
-        for node in self._nodes[:REGISTRY_TRIES_MAX]:
+        for node in self._askers():
             try:
                 found = await self._images.questions.ask(node, ask)
             except Unavailable as error:

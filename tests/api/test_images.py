@@ -193,3 +193,22 @@ def test_an_engine_that_does_not_answer_is_named_when_an_image_is_not_found() ->
         return await find_images(agents.parts, cast("Any", agents), request)
 
     assert list(run(story()).answers) == [pb.ImageAnswer(why=SILENT)]
+
+
+@pytest.mark.parametrize(
+    ("others", "asked"), [(0, ["db0", "db1", "db2"]), (1, ["db0", "db1", "web0"])]
+)
+def test_nodes_from_all_over_the_list_ask_a_registry(others, asked) -> None:
+    """Neighbours by name often share a firewall."""
+    names = ("db0", "db1", "db2", *(f"web{number}" for number in range(others)))
+    agents, found = Agents(a_state_with(*map(a_node, names)), holder="none"), []
+    tell = agents.tell
+
+    def note(node, message):
+        found.extend([node] * message.ask_image.registry)
+        tell(node, message)
+
+    agents.questions = Questions(note)
+    request = pb.FindImagesRequest(questions=[pb.ImageQuestion(image="registry.example/app:1")])
+    run(find_images(agents.parts, agents, request))
+    assert found == asked
