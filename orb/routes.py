@@ -5,8 +5,10 @@ the index of the log entry that last changed the routes.
 """
 
 import re
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from ipaddress import IPv4Network
+from operator import add
 from typing import Final
 
 from orb.ids import NodeName, ServiceKey, TaskId
@@ -181,6 +183,11 @@ class Trouble:
     """The problem is ignored while another node does not have it."""
 
 
+def with_retried(latency_ms: Sequence[int], retried_ms: Sequence[int]) -> Sequence[int]:
+    """The sum of two lists of counts, of which the second may be empty."""
+    return tuple(map(add, latency_ms, retried_ms, strict=True)) if retried_ms else latency_ms
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Traffic:
     """The traffic of one revision of a service through a node's proxy since the last report."""
@@ -208,6 +215,14 @@ class Traffic:
     cancelled: int = 0
     """gRPC calls that a task has got and that ended without an answer, but are not among the
     `requests`. They say nothing about the version, and are only load for autoscaling."""
+    retried_ms: tuple[int, ...] = ()
+    """Counts like `latency_ms` of further requests that needed several attempts; empty if there are
+    none. Gates leave them out, because the wait may have been for another revision."""
+
+    @property
+    def waited_ms(self) -> Sequence[int]:
+        """The counts by the time that clients have waited, also through several attempts."""
+        return with_retried(self.latency_ms, self.retried_ms)
 
     @property
     def has_only_dropped(self) -> bool:

@@ -101,6 +101,8 @@ class TrafficLog:
         """Requests, errors and latency histogram."""
         self._expired: dict[tuple[ServiceKey, int], list[int]] = {}
         """The expired gRPC calls in each histogram."""
+        self._retried: dict[tuple[ServiceKey, int], list[int]] = {}
+        """The histogram of the requests that needed several attempts."""
         self._cancelled: Counter[tuple[ServiceKey, int]] = Counter()
         """The calls that are only load."""
         self._rescued: Counter[str] = Counter()
@@ -184,9 +186,16 @@ class TrafficLog:
             counts[1] += 1
         elif retries != b"0":
             self._rescued[backend.decode()] += 1
-        is_own = took.isdigit() and retries == b"0"  # else it includes the wait for another
-        if is_own and key[1] != NO_REVISION and self._is_timed(server.decode(), status):
-            counts[2 + bisect_left(_BOUNDS_US, int(took))] += 1
+        if took.isdigit() and key[1] != NO_REVISION and self._is_timed(server.decode(), status):
+            self._count_time(key, int(took), is_retried=retries != b"0")
+
+    def _count_time(self, key: tuple[ServiceKey, int], took_us: int, *, is_retried: bool) -> None:
+        """The time of a retried request counts apart: it includes the wait for other tasks."""
+        bucket = bisect_left(_BOUNDS_US, took_us)
+        if is_retried:
+            self._retried.setdefault(key, [0] * (len(_BOUNDS_US) + 1))[bucket] += 1
+        else:
+            self._counts[key][2 + bucket] += 1
 
     def _count_cancelled(self, key: tuple[ServiceKey, int]) -> None:
         if key in self._cancelled or len(self._cancelled) < COUNTED_MAX:
@@ -212,6 +221,7 @@ class TrafficLog:
         counts, self._counts = self._counts, {}
         ended, self._ended = self._ended, set()
         expired, self._expired = self._expired, {}
+        retried, self._retried = self._retried, {}
         cancelled, self._cancelled = self._cancelled, Counter()
         nothing = [0] * (2 + len(_BOUNDS_US) + 1)
         return tuple(
@@ -224,6 +234,7 @@ class TrafficLog:
                 sessions=sessions.get(key, 0) or int(key in ended),
                 expired_ms=tuple(expired.get(key, ())),
                 cancelled=cancelled[key],
+                retried_ms=tuple(retried.get(key, ())),
             )
             for key in sorted({*counts, *sessions, *ended, *cancelled})[:COUNTED_MAX]
         )

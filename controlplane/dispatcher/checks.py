@@ -165,9 +165,10 @@ def checked_counts(counts: Traffic) -> Traffic:
     """The request counts of a proxy, if they are plausible. Raises InvalidInput."""
     numbers = (counts.revision, counts.requests, counts.errors, counts.sessions, *counts.latency_ms)
     numbers += (counts.attempts, counts.dropped, counts.hung, counts.cancelled, *counts.expired_ms)
+    numbers += counts.retried_ms
     buckets = len(counts.latency_ms)
     is_one = 0 <= min(numbers) <= max(numbers) <= COUNT_MAX and counts.errors <= counts.requests
-    is_one = is_one and counts.dropped <= counts.attempts
+    is_one = is_one and counts.dropped <= counts.attempts and len(counts.retried_ms) in {0, buckets}
     if expired := counts.expired_ms:
         is_one = is_one and len(expired) == buckets and sum(expired) <= counts.errors
         is_one = is_one and all(map(le, expired, counts.latency_ms, strict=False))

@@ -102,7 +102,7 @@ class Totals:
                 total = self._of[key] = Total()
             total.requests += one.requests
             total.errors += one.errors
-            for bucket, count in enumerate(one.latency_ms):
+            for bucket, count in enumerate(one.waited_ms):
                 total.latency[bucket] += count
 
     def known(self) -> Mapping[SpecKey, Total]:

@@ -126,7 +126,7 @@ class Workloads:
             record = self._records.get(one.service)
             if record is not None and one.revision != NO_REVISION:
                 if record.is_by_latency:
-                    record.latency.add(one.latency_ms)
+                    record.latency.add(one.waited_ms)
                 requests, sessions = sums.get(one.service, (0, 0))
                 requests += one.requests + one.cancelled
                 sums[one.service] = (requests, sessions + one.sessions)

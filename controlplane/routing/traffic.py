@@ -7,12 +7,13 @@ this data.
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import accumulate
+from operator import sub
 from typing import Final
 
 from controlplane.state.tables import SpecKey, State
 from controlplane.state.view import Expired, Measured, Unanswered
 from orb.ids import Millis, ServiceKey
-from orb.routes import BEYOND_MS, LATENCY_BOUNDS_MS, NO_REVISION, Traffic
+from orb.routes import BEYOND_MS, LATENCY_BOUNDS_MS, NO_REVISION, Traffic, with_retried
 
 SLICE_MS: Final = 5_000
 """The length of a slice of time in which counts are summed."""
@@ -43,6 +44,7 @@ class _Row:
     """In a sum over slices: the number of slices that contain this key. The last one removes it."""
     unanswered: Unanswered = field(default_factory=Unanswered)
     expired: Expired = _NONE_EXPIRED
+    retried: tuple[int, ...] = ()
     is_used: bool = False
     """In a slice: the revision had requests or open connections."""
 
@@ -62,6 +64,8 @@ class _Row:
             row.add(one.requests, one.errors, one.latency_ms)
             if expired.latency_ms:
                 row.expired = row.expired.plus(expired)
+            if one.retried_ms:
+                row.retried = tuple(with_retried(one.retried_ms, row.retried))
         if one.attempts or one.hung:
             more = Unanswered(
                 attempts=one.attempts,
@@ -88,6 +92,8 @@ class _Row:
             self.unanswered = self.unanswered.plus(part.unanswered, -1)
         if part.expired.latency_ms:
             self.expired = self.expired.plus(part.expired, -1)
+        if part.retried:
+            self.retried = tuple(map(sub, self.retried, part.retried, strict=True))
         errors, latency = part.unexpired
         for place, count in enumerate((errors, *latency)):
             self.spread[place] -= count > 0
@@ -107,6 +113,7 @@ class _Row:
             spread=tuple(self.spread),
             unanswered=self.unanswered,
             expired=self.expired,
+            retried_ms=self.retried if any(self.retried) else (),
         )
 
 
@@ -226,23 +233,24 @@ def counted_revisions(state: State, service: ServiceKey) -> tuple[int, ...]:
 
 
 def by_service(slices: Iterable[Slice]) -> Mapping[ServiceKey, Measured]:
-    """The sums over slices and revisions."""
+    """The sums over slices and revisions, with the times of retried requests."""
     sums: dict[ServiceKey, _Row] = {}
     for rows in slices:
         for (service, _), row in rows.items():
-            sums.setdefault(service, _Row()).add(row.requests, row.errors, row.latency)
+            waited = with_retried(row.latency, row.retried)
+            sums.setdefault(service, _Row()).add(row.requests, row.errors, waited)
     return {service: row.measured for service, row in sums.items()}
 
 
 def together(
     measured: Mapping[SpecKey, Measured], service: ServiceKey, revisions: Iterable[int]
 ) -> Measured:
-    """The sum over all revisions of a service."""
+    """The sum over all revisions of a service, with the times of retried requests."""
     row = _Row()
     for revision in revisions:
         one = measured.get((service, revision))
         if one is not None:
-            row.add(one.requests, one.errors, one.latency_ms)
+            row.add(one.requests, one.errors, with_retried(one.latency_ms, one.retried_ms))
     return Measured(requests=row.requests, errors=row.errors, latency_ms=tuple(row.latency))
 
 

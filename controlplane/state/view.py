@@ -82,6 +82,8 @@ class Measured:
     unanswered: Unanswered = Unanswered()
     expired: Expired = Expired()
     """They are among the requests, errors and latencies, but not in `spread` and `peaks`."""
+    retried_ms: tuple[int, ...] = ()
+    """Further counts of requests that needed several attempts; empty if there are none."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -40,7 +40,7 @@ from orb.manifest.service_keys import LOGGING, SERVICE
 from orb.manifest.shared_namespaces import read_volumes_from
 from orb.manifest.variables import read_environment, read_labels
 from orb.manifest.x_orb import read_x_orb
-from orb.manifest.x_orb_autoscale import fitted, warn_of_default_memory
+from orb.manifest.x_orb_autoscale import fitted, speaks_no_http, warn_of_default_memory
 from orb.resources import Resources
 from orb.spec import (
     DEFAULT_RESERVATION,
@@ -50,7 +50,6 @@ from orb.spec import (
     Healthcheck,
     Mount,
     Port,
-    Protocol,
     PublishMode,
     RestartPolicy,
     ServiceSpec,
@@ -176,10 +175,10 @@ def _warn_of_blind_gate(service: ServiceSpec, entries: Entries, context: Context
     gate = Gate() if service.rollout is None else service.rollout.gate
     if (gate.errors is None and gate.p99_ms is None) or service.ingress:
         return
-    ports, leader = service.task.ports, service_in(service.task.container.networking.mode)
+    leader = service_in(service.task.container.networking.mode)
     if leader:
         what = f"none of the requests for {leader}, whose network it uses"
-    elif ports and all(p.application == "tcp" or p.protocol is not Protocol.TCP for p in ports):
+    elif speaks_no_http(service):
         what = "no requests at its ports: Orb counts only HTTP and gRPC"
     else:
         return

@@ -11,7 +11,7 @@ from orb.manifest.context import Context
 from orb.manifest.diagnostics import Place
 from orb.manifest.nodes import Entry, ListNode, Node, is_null
 from orb.placeholders import has_common_host_name
-from orb.spec import REPLICAS_MAX, Mode, ServiceSpec
+from orb.spec import REPLICAS_MAX, Mode, Protocol, ServiceSpec
 
 COUNT_MAX: Final = 1_000_000_000
 MOST: Final = 10
@@ -64,6 +64,7 @@ def fitted(service: ServiceSpec, place: Place, context: Context) -> ServiceSpec:
         context.problems.warn(place, f"`autoscale` has no effect: {why}")
         return replace(service, autoscale=None)
     _warn_of_host_name(service, autoscale, place, context)
+    _warn_without_http(service, autoscale, place, context)
     is_known = bool(service.task.ports) or any(rule.port for rule in service.ingress)
     if autoscale.least or autoscale.lag is not None or is_known:
         return service
@@ -73,6 +74,25 @@ def fitted(service: ServiceSpec, place: Place, context: Context) -> ServiceSpec:
         "Write `expose`, `ports` or the `port` of an ingress.",
     )
     return replace(service, autoscale=replace(autoscale, least=1))
+
+
+def speaks_no_http(service: ServiceSpec) -> bool:
+    """Whether the manifest shows that proxies count no requests at any of its ports."""
+    ports = () if service.ingress else service.task.ports
+    is_other = (one.application == "tcp" or one.protocol is not Protocol.TCP for one in ports)
+    return bool(ports) and all(is_other)
+
+
+def _warn_without_http(
+    service: ServiceSpec, autoscale: Autoscale, place: Place, context: Context
+) -> None:
+    if (autoscale.requests or autoscale.latency_ms) and speaks_no_http(service):
+        context.problems.warn(
+            place,
+            f"`autoscale` sees no requests at the ports of {service.name}: Orb counts only HTTP "
+            "and gRPC",
+            "Use `cpu`, `memory` or `lag` instead of `requests` and `latency`.",
+        )
 
 
 def _warn_of_host_name(

@@ -1271,7 +1271,7 @@ class Trouble(_message.Message):
     def __init__(self, service: _Optional[_Union[ServiceKey, _Mapping]] = ..., message: _Optional[str] = ..., elsewhere: _Optional[bool] = ...) -> None: ...
 
 class Traffic(_message.Message):
-    __slots__ = ("service", "revision", "requests", "errors", "latency_ms", "sessions", "attempts", "dropped", "hung", "expired_ms", "cancelled")
+    __slots__ = ("service", "revision", "requests", "errors", "latency_ms", "sessions", "attempts", "dropped", "hung", "expired_ms", "cancelled", "retried_ms")
     SERVICE_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     REQUESTS_FIELD_NUMBER: _ClassVar[int]
@@ -1283,6 +1283,7 @@ class Traffic(_message.Message):
     HUNG_FIELD_NUMBER: _ClassVar[int]
     EXPIRED_MS_FIELD_NUMBER: _ClassVar[int]
     CANCELLED_FIELD_NUMBER: _ClassVar[int]
+    RETRIED_MS_FIELD_NUMBER: _ClassVar[int]
     service: ServiceKey
     revision: int
     requests: int
@@ -1294,7 +1295,8 @@ class Traffic(_message.Message):
     hung: int
     expired_ms: _containers.RepeatedScalarFieldContainer[int]
     cancelled: int
-    def __init__(self, service: _Optional[_Union[ServiceKey, _Mapping]] = ..., revision: _Optional[int] = ..., requests: _Optional[int] = ..., errors: _Optional[int] = ..., latency_ms: _Optional[_Iterable[int]] = ..., sessions: _Optional[int] = ..., attempts: _Optional[int] = ..., dropped: _Optional[int] = ..., hung: _Optional[int] = ..., expired_ms: _Optional[_Iterable[int]] = ..., cancelled: _Optional[int] = ...) -> None: ...
+    retried_ms: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, service: _Optional[_Union[ServiceKey, _Mapping]] = ..., revision: _Optional[int] = ..., requests: _Optional[int] = ..., errors: _Optional[int] = ..., latency_ms: _Optional[_Iterable[int]] = ..., sessions: _Optional[int] = ..., attempts: _Optional[int] = ..., dropped: _Optional[int] = ..., hung: _Optional[int] = ..., expired_ms: _Optional[_Iterable[int]] = ..., cancelled: _Optional[int] = ..., retried_ms: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class Seen(_message.Message):
     __slots__ = ("version", "settled", "troubles", "busy", "requests")

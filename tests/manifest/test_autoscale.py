@@ -272,6 +272,22 @@ def test_a_host_name_that_hides_requests_from_autoscaling_is_warned_of(
     assert [one.message for one in loaded(tmp_path, text).warnings] == ([said] if is_warned else [])
 
 
+@pytest.mark.parametrize(
+    ("port", "keys", "is_warned"),
+    [
+        ("app_protocol: tcp", "requests: 5/s", True),
+        ("protocol: udp", "latency: 1s", True),
+        ("app_protocol: tcp", "cpu: 50%", False),
+        ("protocol: tcp", "requests: 5/s", False),
+    ],
+)
+def test_autoscaling_by_requests_without_http_is_warned_of(tmp_path, port, keys, is_warned):
+    web = f"image: i, ports: [{{target: 80, published: 80, {port}}}]"
+    text = f"services: {{web: {{{web}, x-orb: {{autoscale: {{max: 4, {keys}}}}}}}}}"
+    said = "`autoscale` sees no requests at the ports of web: Orb counts only HTTP and gRPC"
+    assert [one.message for one in loaded(tmp_path, text).warnings] == ([said] if is_warned else [])
+
+
 @pytest.mark.parametrize(("hostname", "stays"), [("api", True), ("api-{{.Task.ID}}", False)])
 def test_a_service_that_is_reached_by_its_host_name_keeps_a_replica(
     tmp_path: Path, hostname: str, *, stays: bool

@@ -1,5 +1,7 @@
 """What proxies have counted, in a sliding window."""
 
+from dataclasses import replace
+
 from controlplane.routing.traffic import (
     REPORT_MS,
     SLICE_MS,
@@ -102,3 +104,15 @@ def test_a_percentile_is_the_bound_that_holds_it() -> None:
     assert percentile(counts(b1=98, b500=2), 0.99) == 500
     assert percentile(counts(b1=1, more=9), 0.99) == BEYOND_MS
     assert percentile(counts(), 0.5) is None
+
+
+def test_retried_requests_count_for_people_but_not_for_gates() -> None:
+    window, late = Window(), Millis(START + SLICES_MAX * SLICE_MS)
+    report = replace(seen(3, b5=1), retried_ms=counts(b2000=2))
+    window.add([report, report], START)
+    sums = window.sums(START)
+    assert sums[WEB, 1].latency_ms == counts(b5=2)
+    assert together(sums, WEB, [1]).latency_ms == counts(b5=2, b2000=4)
+
+    window.add([seen(1, b1=1)], Millis(START + SLICE_MS))
+    assert window.sums(late) == {(WEB, 1): Measured(requests=1, latency_ms=counts(b1=1))}

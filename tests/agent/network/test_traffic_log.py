@@ -79,7 +79,15 @@ def test_requests_are_counted_by_revision_with_what_failed_and_how_long_it_took(
             latency_ms=counts(0, 1, len(LATENCY_BOUNDS_MS)),
             sessions=7,
         ),
-        Traffic(service=WEB, revision=5, requests=2, errors=1, latency_ms=counts(2), cancelled=1),
+        Traffic(
+            service=WEB,
+            revision=5,
+            requests=2,
+            errors=1,
+            latency_ms=counts(2),
+            cancelled=1,
+            retried_ms=counts(LATENCY_BOUNDS_MS.index(2_000)),
+        ),
     )
     assert log.take({}) == ()
 
