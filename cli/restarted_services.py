@@ -2,6 +2,7 @@
 restore or seed would overwrite newer data."""
 
 from collections.abc import Collection, Mapping
+from typing import Final
 
 from cli.finished_tools import followers
 from cli.formatting import listed
@@ -11,6 +12,10 @@ from orb.cluster import ServiceView
 from orb.data_folders import has_database
 from orb.one_time_work import awaited, is_asked_for_health
 from orb.spec import AppSpec, Condition, ServiceSpec
+
+_SERVERS: Final = frozenset(
+    {"keydb-server", "mariadbd", "mongod", "mysqld", "postgres", "redis-server", "valkey-server"}
+)
 
 
 def restarted_in(
@@ -40,24 +45,36 @@ def _has_database(service: ServiceSpec) -> bool:
 
 def _serves(app: AppSpec, service: ServiceSpec) -> bool:
     """Whether the manifest shows that it is a server. A restore may have a database's volume too,
-    but has a command of its own."""
-    task, container = service.task, service.task.container
-    is_checked = is_asked_for_health(task) or service.name in awaited(
-        app.services, Condition.HEALTHY
-    )
-    is_database = _has_database(service) and not (container.command or container.entrypoint)
-    return bool(task.ports or service.ingress or is_checked or is_database)
+    but has another command, and no clients."""
+    task, healthy = service.task, awaited(app.services, Condition.HEALTHY)
+    if task.ports or service.ingress or is_asked_for_health(task) or service.name in healthy:
+        return True
+    is_needed = service.name in awaited(app.services, Condition.STARTED)
+    return _is_database(service) or (_has_database(service) and is_needed)
+
+
+def _is_database(service: ServiceSpec) -> bool:
+    """Whether it has the files of a database, and runs the image's command or a known server."""
+    container = service.task.container
+    program = next(iter(container.entrypoint or container.command or ()), "-").rpartition("/")[2]
+    return _has_database(service) and (program.startswith("-") or program in _SERVERS)
 
 
 def repeated_by_restart(
-    views: Mapping[str, ServiceView], restarted: Collection[str], named: Collection[str]
+    app: AppSpec,
+    views: Mapping[str, ServiceView],
+    restarted: Collection[str],
+    named: Collection[str],
 ) -> str:
-    """A message if several services that have completed run again unnamed; else empty."""
-    done = (one for one in restarted if one in views and one not in named)
-    again = [one for one in done if views[one].completed and not views[one].running]
-    if len(again) < 2:
+    """A message if one of several services has completed, may be one-time work, and runs again
+    unnamed; else empty."""
+    unnamed = (one for one in app.services if one.name in restarted and one.name not in named)
+    ended = (views[one.name] for one in unnamed if one.name in views and not _is_database(one))
+    again = [view.name for view in ended if view.completed and not view.running]
+    if not again or len(app.services) == 1:
         return ""
-    return f"{listed(again)} have finished, and this runs them again; name those that should run"
+    has, them = ("has", "it") if len(again) == 1 else ("have", "them")
+    return f"{listed(again)} {has} finished, and this runs {them} again; name those that should run"
 
 
 def note_left_out(app: AppSpec, restarted: Collection[str], retried: Collection[str]) -> None:

@@ -249,7 +249,7 @@ async def _without_one_time_work(
         return ()
     views = {view.name: view for view in found.services}
     restarted = restarted_in(found.spec, views, named)
-    ask_or_warn_of(repeated_by_restart(views, restarted, named), yes=yes)
+    ask_or_warn_of(repeated_by_restart(found.spec, views, restarted, named), yes=yes)
     has_failed = any(one.current and one.status != "done" for one in found.releases)
     if restarted:
         retried = [name for name, view in views.items() if has_failed and view.failed]

@@ -10,6 +10,11 @@ from tests.cli.test_keeping import describe, loaded
 SERVICES = {
     "web": "{image: web}",
     "db": "{image: postgres, restart: 'no', volumes: ['d:/var/lib/postgresql/data']}",
+    "tuned": "{image: postgres, restart: 'no', command: postgres -c fsync=on, "
+    "volumes: ['d:/var/lib/postgresql/data']}",
+    "scripted": "{image: postgres, restart: 'no', command: [start.sh], "
+    "volumes: ['d:/var/lib/postgresql/data']}",
+    "client": "{image: client, depends_on: [scripted]}",
     "api": "{image: api, restart: 'no', expose: [80]}",
     "worker": "{image: worker, restart: 'no'}",
     "restore": "{image: postgres, restart: 'no', command: [restore], "
@@ -52,7 +57,9 @@ def restart(orbctl, cluster, home):
         ({"db": "done", "restore": "failed"}, ["db"]),
         ({"db": "done", "api": "failed", "seed": "done"}, ["api", "db"]),
         ({"db": "done", "worker": "failed", "seed": "done"}, ["db", "worker"]),
-        ({"worker": "off", "api": "done"}, ["api"]),
+        ({"tuned": "done", "api": "failed", "restore": "done"}, ["api", "tuned"]),
+        ({"scripted": "failed", "client": "runs", "seed": "done"}, ["client", "scripted"]),
+        ({"worker": "off", "db": "done"}, ["db"]),
         ({"worker": "failed", "seed": "done"}, ["worker"]),
         ({"app": "runs", "migrate": "runs"}, ["app"]),
         ({"seed": "done"}, []),
@@ -71,6 +78,12 @@ def test_an_app_of_finished_tasks_runs_again_with_a_warning(restart):
     asked, said = restart({"restore": "done", "seed": "done"})
     warning = "restore, seed have finished, and this runs them again; name those that should run"
     assert (asked, said.splitlines()[0]) == ([], f"warning: {warning}")
+
+
+def test_a_finished_service_that_only_looks_like_a_server_runs_again_with_a_warning(restart):
+    asked, said = restart({"db": "failed", "api": "done", "seed": "done"})
+    warning = "warning: api has finished, and this runs it again; name those that should run"
+    assert (asked, said.splitlines()[0]) == (["api", "db"], warning)
 
 
 @pytest.mark.parametrize(("status", "is_left_out"), [("done", True), ("failed", False)])
