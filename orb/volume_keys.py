@@ -57,18 +57,23 @@ def reused_keys(held: AppSpec, declared: AppSpec) -> list[str]:
 
 
 def _has_other_users(key: str, held: AppSpec, declared: AppSpec) -> bool:
-    """Whether the key is declared only for mounts that have not had it. It then stands for another
-    volume, and not for a new `name` that its former users must follow."""
-    before, now = (
-        {
-            (one.name, mount.target)
-            for one in app.services
-            for mount in one.task.container.mounts
-            if mount.kind is MountKind.VOLUME and mount.source == key
-        }
-        for app in (held, declared)
-    )
-    return bool(now) and now.isdisjoint(before)
+    """Whether the key has passed to other services: none of its former users is declared with it,
+    or one has another key in its place. It then stands for another volume, and not for a new `name`
+    that its former users must follow."""
+    before, now = _keys_by_mount(held), _keys_by_mount(declared)
+    had, has = ({name for (name, _), one in each.items() if one == key} for each in (before, now))
+    has_left = any(one == key != now.get(place, key) for place, one in before.items())
+    return bool(has - had) and (has_left or has.isdisjoint(had))
+
+
+def _keys_by_mount(app: AppSpec) -> Mapping[tuple[str, str], str]:
+    """The keys of the volumes by service and path."""
+    return {
+        (one.name, mount.target): mount.source
+        for one in app.services
+        for mount in one.task.container.mounts
+        if mount.kind is MountKind.VOLUME
+    }
 
 
 def with_keys(spec: AppSpec, keys: Mapping[str, str]) -> AppSpec:

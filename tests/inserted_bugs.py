@@ -41,7 +41,22 @@ NEIGHBOURS = "tests/reconcilers/test_waiting_neighbours.py"
 RENAMES = "tests/routing/test_renames.py"
 TOOLS = "tests/properties/test_tools_of_profiles.py"
 SERVED = "tests/reconcilers/test_served_versions.py"
+VOLUME_KEYS = "tests/api/test_random_volume_keys.py"
 BUGS = (
+    Bug(
+        "key-of-other-data",
+        "controlplane/api/renamed_volumes.py",
+        "is_foreign=key in foreign",
+        "is_foreign=False",
+        VOLUME_KEYS,
+    ),
+    Bug(
+        "kept-service-follows-key",
+        "orb/volume_keys.py",
+        "return bool(has - had) and (has_left or has.isdisjoint(had))",
+        "return False",
+        VOLUME_KEYS,
+    ),
     Bug(
         "served-version-skipped",
         "controlplane/state/unproven.py",

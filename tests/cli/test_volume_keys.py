@@ -122,10 +122,20 @@ def test_the_key_of_a_kept_volume_without_a_name_is_not_given_to_another(orbctl,
     assert cluster.asked("Apply") == []
 
 
-def test_a_backup_of_both_volumes_does_not_make_them_shared(orbctl, cluster):
+def test_a_kept_backup_follows_a_database_to_a_new_name_and_path(orbctl, cluster):
+    backup = "backup: {image: backup, volumes: ['data:/from']}"
+    hold(cluster, from_text(f"services: {{{DB}, {backup}}}\nvolumes: {{data: {{name: pg17}}}}"), 2)
+    from_text(f"services: {{{DB.replace('/db', '/18')}}}\nvolumes: {{data: {{name: pg18}}}}")
+    orbctl("apply", "-d", "--keep")
+    (request,) = cluster.asked("Apply")
+    assert volumes(to_record(request.spec, AppSpec, "spec")) == {"backup": "pg18", "db": "pg18"}
+
+
+@pytest.mark.parametrize("paths", ["'{0}:/db', '{1}:/cache'", "'{0}:/from/{0}', '{1}:/from/{1}'"])
+def test_a_backup_of_both_volumes_does_not_make_them_shared(orbctl, cluster, paths):
     def app(db, cache, name):
         mounts = {"db": f"'{db}:/db'", "cache": f"'{cache}:/cache'"}
-        mounts["tool"] = ", ".join(mounts.values())
+        mounts["tool"] = paths.format(db, cache)
         services = ", ".join(f"{k}: {{image: {k}, volumes: [{v}]}}" for k, v in mounts.items())
         declared = f"{db}: {{name: {name}}}, {cache}: {{name: rd}}"
         return from_text(f"services: {{{services}}}\nvolumes: {{{declared}}}")
