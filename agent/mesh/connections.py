@@ -209,6 +209,7 @@ class SilentMachines:
         self, plan: Plan, answers: Callable[[IPv4Address], bool | None]
     ) -> Sequence[IPv4Network]:
         """The blocks of the peers that have become such machines since the last call."""
-        silent = [one for one in plan.peers if one.is_lost and answers(one.address) is False]
+        down = (one for one in plan.peers if one.is_lost and not one.kept)  # it may drop pings
+        silent = [one for one in down if answers(one.address) is False]
         before, self._known = self._known, frozenset(one.name for one in silent)
         return [block for one in silent if one.name not in before for block in one.blocks]

@@ -11,7 +11,7 @@ import pytest
 
 from agent.mesh import delivery, reach
 from agent.mesh.commands import MeshFailure
-from agent.mesh.connections import Boots, Stale, end_connections, forget
+from agent.mesh.connections import Boots, SilentMachines, Stale, end_connections, forget
 from orb.concurrency import run_until_first_ends
 from tests.agent.mesh.builders import SERVICES, SHOP, a_peer, a_plan, shop_task
 from tests.virtual_time import LoopClock, run
@@ -122,3 +122,11 @@ def test_only_another_boot_of_a_machine_that_was_not_lost_counts_as_a_restart() 
     )
     found = [bool(boots.restarted(a_plan(1, [peer]))) for peer in peers]
     assert [one for one, has_restarted in zip(states, found, strict=True) if has_restarted] == ["c"]
+
+
+def test_a_machine_that_drops_pings_keeps_its_calls_while_a_database_answers_there() -> None:
+    silent, plans = (
+        SilentMachines(),
+        [a_plan(1, [a_peer(2, is_lost=True, kept=n)]) for n in (1, 0, 0)],
+    )
+    assert [bool(silent.new(plan, lambda _: False)) for plan in plans] == [False, True, False]
