@@ -150,15 +150,6 @@ class _Finder:
         received = all(copy.received for copy in copies)
         return pb.ImageAnswer(pin=pin, platform=copies[0].platform, received=received)
 
-    def _askers(self) -> Sequence[NodeName]:
-        """The nodes that ask a registry, from all over the list: neighbours by name, such as all
-        database nodes, often share a firewall. Those without an engine come last."""
-        last = len(self._nodes) - len(self._without_engine) - 1
-        if last < REGISTRY_TRIES_MAX:
-            return self._nodes[:REGISTRY_TRIES_MAX]
-        turns = range(REGISTRY_TRIES_MAX)
-        return [self._nodes[turn * last // (REGISTRY_TRIES_MAX - 1)] for turn in turns]
-
     async def _in_registry(self, question: pb.ImageQuestion) -> pb.ImageAnswer:
         host = host_of(question.image)
         ask = agent_pb2.AskImage(
@@ -167,17 +158,29 @@ class _Finder:
             registry=True,
             login=logins.stored(self._state, self._environment, host),
         )
-        why = f"{host} did not get the request"
-        for node in self._askers():
-            try:
-                found = await self._images.questions.ask(node, ask)
-            except Unavailable as error:
-                why = f"no answer from {host}: {error.message}"
-                continue
-            if found.pin:
-                return pb.ImageAnswer(pin=found.pin)
-            why = f"{host} said to {node}: {found.why}"
-        return pb.ImageAnswer(why=why)
+        answer = pb.ImageAnswer(why=f"{host} did not get the request")
+        for nodes in self._askers():
+            answer, *others = await asyncio.gather(*(self._asked(one, ask, host) for one in nodes))
+            if found := next((one for one in (answer, *others) if one.pin), None):
+                return found
+        return answer
+
+    def _askers(self) -> list[list[NodeName]]:
+        """The nodes that ask a registry, in turns. Two from further down the list join the last
+        turn: neighbours by name, such as all database nodes, often share a firewall."""
+        turns = [[node] for node in self._nodes[:REGISTRY_TRIES_MAX]]
+        rest = self._nodes[REGISTRY_TRIES_MAX : len(self._nodes) - len(self._without_engine)]
+        if rest:
+            turns[-1] += dict.fromkeys((rest[len(rest) // 2], rest[-1]))
+        return turns
+
+    async def _asked(self, node: NodeName, ask: agent_pb2.AskImage, host: str) -> pb.ImageAnswer:
+        try:
+            found = await self._images.questions.ask(node, ask)
+        except Unavailable as error:
+            return pb.ImageAnswer(why=f"no answer from {host}: {error.message}")
+        why = "" if found.pin else f"{host} said to {node}: {found.why}"
+        return pb.ImageAnswer(pin=found.pin, why=why)
 
 
 async def push_image(

@@ -195,9 +195,7 @@ def test_an_engine_that_does_not_answer_is_named_when_an_image_is_not_found() ->
     assert list(run(story()).answers) == [pb.ImageAnswer(why=SILENT)]
 
 
-@pytest.mark.parametrize(
-    ("others", "asked"), [(0, ["db0", "db1", "db2"]), (1, ["db0", "db1", "web0"])]
-)
+@pytest.mark.parametrize(("others", "asked"), [(0, []), (1, ["web0"]), (9, ["web4", "web8"])])
 def test_nodes_from_all_over_the_list_ask_a_registry(others, asked) -> None:
     """Neighbours by name often share a firewall."""
     names = ("db0", "db1", "db2", *(f"web{number}" for number in range(others)))
@@ -210,5 +208,5 @@ def test_nodes_from_all_over_the_list_ask_a_registry(others, asked) -> None:
 
     agents.questions = Questions(note)
     request = pb.FindImagesRequest(questions=[pb.ImageQuestion(image="registry.example/app:1")])
-    run(find_images(agents.parts, agents, request))
-    assert found == asked
+    (answer,) = run(find_images(agents.parts, agents, request)).answers
+    assert (found, "said to db2:" in answer.why) == (["db0", "db1", "db2", *asked], True)
