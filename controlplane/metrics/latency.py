@@ -33,6 +33,10 @@ SAFE: Final = 0.8
 """The share of an excessive load that counts as safe."""
 FORGET_MS: Final = 3_600_000
 """How long an excessive load is remembered; the cause may be fixed meanwhile."""
+RETRIES_LAST_MS: Final = 8_000
+"""Retried requests count after this time. By then a silent node gets no requests any more."""
+RETRIES_PAUSE_MS: Final = 7_000
+"""A longer time without any ends them."""
 
 
 class _Slice(NamedTuple):
@@ -68,6 +72,8 @@ class Latency:
         """The time and the requests per second of each replica when responses were too slow."""
         self._target_ms = 0
         """The target of the last call."""
+        self._retries: tuple[Millis, Millis] | None = None
+        """The first and the last report of retried requests that have come without a pause."""
 
     def __len__(self) -> int:
         """The number of slices."""
@@ -76,6 +82,14 @@ class Latency:
     def add(self, counts: Sequence[int]) -> None:
         """Add responses, counted by `LATENCY_BOUNDS_MS`."""
         self._fresh = [*map(add, self._fresh, counts, strict=False)]
+
+    def add_retried(self, counts: Sequence[int], now: Millis) -> None:
+        """Add responses that needed several attempts, once that lasts, as at a full backlog. A node
+        that fails causes some too, and more replicas would not help."""
+        since, last = self._retries or (now, now)
+        self._retries = (since if 0 <= now - last <= RETRIES_PAUSE_MS else now), now
+        if now - self._retries[0] >= RETRIES_LAST_MS:
+            self.add(counts)
 
     def needed(
         self, now: Millis, target_ms: int, replicas: int, rate: float, surge: int = 0

@@ -126,7 +126,9 @@ class Workloads:
             record = self._records.get(one.service)
             if record is not None and one.revision != NO_REVISION:
                 if record.is_by_latency:
-                    record.latency.add(one.waited_ms)
+                    record.latency.add(one.latency_ms)
+                if record.is_by_latency and one.retried_ms:
+                    record.latency.add_retried(one.retried_ms, now)
                 requests, sessions = sums.get(one.service, (0, 0))
                 requests += one.requests + one.cancelled
                 sums[one.service] = (requests, sessions + one.sessions)

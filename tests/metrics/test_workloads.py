@@ -288,18 +288,17 @@ def test_slow_answers_decide_and_say_how_slow_they_were() -> None:
     ]
 
 
-def test_answers_that_are_slow_because_of_a_full_backlog_add_replicas() -> None:
+@pytest.mark.parametrize(("reports", "replicas"), [(4, []), (8, [4])], ids=["a cut", "a backlog"])
+def test_retried_requests_add_replicas_only_if_they_go_on(reports, replicas) -> None:
     world, buckets = World(BY_LATENCY), (*LATENCY_BOUNDS_MS, None)
     quick, retried = (tuple(150 * (one == ms) for one in buckets) for ms in (50, 500))
     seen = Traffic(service=WEB, revision=1, requests=300, latency_ms=quick, retried_ms=retried)
-    for _ in range(4):
+    for _ in range(reports):
         world.now = Millis(world.now + 2_000)
         world.workloads.counted(NODES[0], [seen], world.now)
         world.watch()
 
-    assert world.decided() == [
-        ChooseReplicas(service=WEB, old=2, new=4, metric="latency", amount=500, target=200)
-    ]
+    assert [one.new for one in world.decided()] == replicas
 
 
 def test_no_replica_goes_while_answers_are_too_slow_or_do_not_come() -> None:
