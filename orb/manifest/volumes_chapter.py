@@ -18,6 +18,8 @@ VOLUMES: Final = (
     "`constraints`, or those of a service with which it shares a volume, exclude the node with the",
     "data. It can be outdated if a deleted app left all its volumes on one node, and one of them",
     "is in use on another: give the service `constraints` for the right node.",
+    "The cluster knows such a volume by its first key, also after you change that in the manifest.",
+    "If the key already stands for other data, Orb derives one from the `name`, and shows that.",
     "A running service that gets such a volume keeps its old task while the node with the data",
     "cannot start the new one, and its place there is reserved while it stops. If another of its",
     "replicas is in the way, scale the service down. A sidecar keeps its old version until the",
