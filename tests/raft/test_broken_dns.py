@@ -22,21 +22,23 @@ def dns(monkeypatch):
     made.is_up.set()
 
 
+def a_log(contexts, folder, name, peers, bind):
+    return open_log(
+        name=name,
+        peers=peers,
+        bind=bind,
+        directory=folder / name,
+        machine=Machine(name, Ledger()),
+        server_tls=contexts[name][0],
+        client_tls=contexts[name][1],
+        rng=random.Random(name),
+    )
+
+
 async def elect(contexts, folder, ports):
     """Run both servers until one leads and both have stored an answer of DNS."""
-    logs = [
-        open_log(
-            name=name,
-            peers={one: f"{one}:{at}" for one, at in ports.items()},
-            bind=f"127.0.0.1:{port}",
-            directory=folder / name,
-            machine=Machine(name, Ledger()),
-            server_tls=contexts[name][0],
-            client_tls=contexts[name][1],
-            rng=random.Random(name),
-        )
-        for name, port in ports.items()
-    ]
+    peers = {name: f"{name}:{port}" for name, port in ports.items()}
+    logs = [a_log(contexts, folder, name, peers, f"127.0.0.1:{at}") for name, at in ports.items()]
 
     async def leads(log):
         async for status in log.changes():

@@ -1,7 +1,6 @@
 """The leader learns which followers do not reach each other."""
 
 import asyncio
-import random
 
 import pytest
 from msgspec import structs
@@ -11,9 +10,8 @@ from controlplane.raft import missing_links
 from controlplane.raft.log import Role
 from controlplane.raft.messages import Unreached
 from controlplane.raft.missing_links import MISSING_AFTER_S, REPORT_LASTS_S, MissingLinks
-from controlplane.raft.syncobj import open_log
 from orb.concurrency import run_until_first_ends
-from tests.raft.ledger import Ledger, Machine
+from tests.raft.test_broken_dns import a_log
 from tests.raft.test_transport import until
 from tests.sharing import free_ports
 
@@ -50,19 +48,7 @@ def test_a_follower_reports_once_a_second_and_only_gaps():
 async def test_status_names_followers_that_are_apart(contexts, tmp_path, monkeypatch, reads):
     monkeypatch.setattr(missing_links, "MISSING_AFTER_S", 0.5)
     places = {name: f"127.0.0.1:{port}" for name, port in zip(NAMES, free_ports(3), strict=True)}
-    logs = {
-        name: open_log(
-            name=name,
-            peers=places,
-            bind=place,
-            directory=tmp_path / name,
-            machine=Machine(name, Ledger()),
-            server_tls=contexts[name][0],
-            client_tls=contexts[name][1],
-            rng=random.Random(name),
-        )
-        for name, place in places.items()
-    }
+    logs = {name: a_log(contexts, tmp_path, name, places, place) for name, place in places.items()}
 
     async def story():
         await until(lambda: any(is_well(log) for log in logs.values()))
