@@ -9,7 +9,7 @@ from cli.formatting import listed
 from cli.kept_services import finished_services
 from cli.screen import note
 from orb.cluster import ServiceView
-from orb.data_folders import has_database
+from orb.data_folders import has_database, keeps_changes_in_memory
 from orb.one_time_work import awaited, is_asked_for_health
 from orb.spec import AppSpec, Condition, ServiceSpec
 
@@ -27,37 +27,63 @@ def restarted_in(
     work = awaited(app.services, Condition.COMPLETED)
     failed = {name for name in ended if (one := views.get(name)) and one.desired > one.completed}
     services = [one for one in app.services if not one.is_job]
-    servers = {one.name for one in services if one.name not in work and _serves(app, one)}
+    servers = {one.name for one in services if one.name not in work and _serves(app, views, one)}
     names = [one.name for one in services]
     chosen = {name for name in names if name not in {*ended, *work}}
     if chosen or named:
         chosen |= {*named, *(servers & failed)}
     else:
-        tools = {one.name for one in services if one.name in work or _has_database(one)}
+        tools = {one.name for one in services if one.name in work or _database_files(one)}
         chosen = servers | (failed.intersection(names) - (tools if servers else set()))
     return [one.name for one in app.services if one.name in chosen] or names
 
 
-def _has_database(service: ServiceSpec) -> bool:
+def _serves(app: AppSpec, views: Mapping[str, ServiceView], service: ServiceSpec) -> bool:
+    """Whether the manifest shows that it is a server. A restore may have the files of a database
+    too, so only the most likely service with them counts."""
+    if not _database_files(service):
+        return _is_called(app, service)
+    own = _likelihood(app, views, service)
+    return any(own[:-1]) and all(
+        _likelihood(app, views, one) <= own for one in _rivals(app, service)
+    )
+
+
+def _likelihood(
+    app: AppSpec, views: Mapping[str, ServiceView], service: ServiceSpec
+) -> tuple[bool, ...]:
+    """The signs that a service with the files of a database is its server, strongest first."""
+    container, view = service.task.container, views.get(service.name)
+    firsts = [words[0] for words in (container.entrypoint, container.command) if words]
+    is_known = any(word.rpartition("/")[2] in _SERVERS for word in firsts)
+    rivals = {one.name for one in _rivals(app, service)}
+    return (
+        view is not None and view.running > 0,
+        _is_called(app, service),
+        is_known or (bool(firsts) and keeps_changes_in_memory(service.task)),
+        not firsts,
+        service.name in awaited(app.services, Condition.STARTED),
+        any(word.startswith("-") for word in firsts[:1]),
+        rivals.isdisjoint(one.service for one in service.depends_on),
+    )
+
+
+def _is_called(app: AppSpec, service: ServiceSpec) -> bool:
+    """Whether it has a port, a host name or a health check."""
+    is_checked = service.name in awaited(app.services, Condition.HEALTHY)
     task = service.task
-    return any(has_database(task, one.source, one.target) for one in task.container.mounts)
+    return bool(task.ports or service.ingress or is_checked or is_asked_for_health(task))
 
 
-def _serves(app: AppSpec, service: ServiceSpec) -> bool:
-    """Whether the manifest shows that it is a server. A restore may have a database's volume too,
-    but has another command, and no clients."""
-    task, healthy = service.task, awaited(app.services, Condition.HEALTHY)
-    if task.ports or service.ingress or is_asked_for_health(task) or service.name in healthy:
-        return True
-    is_needed = service.name in awaited(app.services, Condition.STARTED)
-    return _is_database(service) or (_has_database(service) and is_needed)
+def _database_files(service: ServiceSpec) -> set[str]:
+    """The volumes and folders in which it has the files of a known database."""
+    task = service.task
+    return {m.source for m in task.container.mounts if has_database(task, m.source, m.target)}
 
 
-def _is_database(service: ServiceSpec) -> bool:
-    """Whether it has the files of a database, and runs the image's command or a known server."""
-    container = service.task.container
-    program = next(iter(container.entrypoint or container.command or ()), "-").rpartition("/")[2]
-    return _has_database(service) and (program.startswith("-") or program in _SERVERS)
+def _rivals(app: AppSpec, service: ServiceSpec) -> list[ServiceSpec]:
+    files = _database_files(service)
+    return [one for one in app.services if one is not service and files & _database_files(one)]
 
 
 def repeated_by_restart(
@@ -66,15 +92,22 @@ def repeated_by_restart(
     restarted: Collection[str],
     named: Collection[str],
 ) -> str:
-    """A message if one of several services has completed, may be one-time work, and runs again
-    unnamed; else empty."""
-    unnamed = (one for one in app.services if one.name in restarted and one.name not in named)
-    ended = (views[one.name] for one in unnamed if one.name in views and not _is_database(one))
-    again = [view.name for view in ended if view.completed and not view.running]
+    """A message if one of several services has ended, may be one-time work, and runs again unnamed;
+    else empty."""
+
+    def is_doubtful(service: ServiceSpec) -> bool:
+        if not _database_files(service):
+            return views[service.name].completed > 0
+        is_sure = any(_likelihood(app, views, service)[:4])
+        return not is_sure or any(one.name in restarted for one in _rivals(app, service))
+
+    ended = {*finished_services(app, views.values())}.intersection(views, restarted)
+    unnamed = (one for one in app.services if one.name in ended and one.name not in named)
+    again = [one.name for one in unnamed if views[one.name].desired and is_doubtful(one)]
     if not again or len(app.services) == 1:
         return ""
     has, them = ("has", "it") if len(again) == 1 else ("have", "them")
-    return f"{listed(again)} {has} finished, and this runs {them} again; name those that should run"
+    return f"{listed(again)} {has} ended, and this runs {them} again; name those that should run"
 
 
 def note_left_out(app: AppSpec, restarted: Collection[str], retried: Collection[str]) -> None:

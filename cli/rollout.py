@@ -202,7 +202,7 @@ def restart(
 
     Finished one-time tasks, such as a job that fills a database, run again only if you name them,
     or if they depend on a restarted service with `restart: true`. In an app with nothing else,
-    those that have failed run again; if none has, all do except jobs.
+    those that have failed run again, or else all; jobs never do.
 
     It also resumes a paused release. On a terminal, it asks first.
     """

@@ -14,6 +14,11 @@ SERVICES = {
     "volumes: ['d:/var/lib/postgresql/data']}",
     "scripted": "{image: postgres, restart: 'no', command: [start.sh], "
     "volumes: ['d:/var/lib/postgresql/data']}",
+    "flags": "{image: backrest, restart: 'no', command: [--delta, restore], "
+    "volumes: ['d:/var/lib/postgresql/data']}",
+    "wrapped": "{image: postgres, restart: 'no', entrypoint: [entry.sh], command: [postgres], "
+    "volumes: ['d:/var/lib/postgresql/data']}",
+    "loader": "{image: loader, restart: 'no', volumes: ['d:/var/lib/postgresql/data']}",
     "client": "{image: client, depends_on: [scripted]}",
     "api": "{image: api, restart: 'no', expose: [80]}",
     "worker": "{image: worker, restart: 'no'}",
@@ -58,7 +63,12 @@ def restart(orbctl, cluster, home):
         ({"db": "done", "api": "failed", "seed": "done"}, ["api", "db"]),
         ({"db": "done", "worker": "failed", "seed": "done"}, ["db", "worker"]),
         ({"tuned": "done", "api": "failed", "restore": "done"}, ["api", "tuned"]),
-        ({"scripted": "failed", "client": "runs", "seed": "done"}, ["client", "scripted"]),
+        (
+            {"db": "runs", "flags": "failed", "scripted": "failed", "client": "runs"},
+            ["client", "db"],
+        ),
+        ({"db": "failed", "flags": "done"}, ["db"]),
+        ({"wrapped": "failed", "api": "failed", "restore": "done"}, ["api", "wrapped"]),
         ({"worker": "off", "db": "done"}, ["db"]),
         ({"worker": "failed", "seed": "done"}, ["worker"]),
         ({"app": "runs", "migrate": "runs"}, ["app"]),
@@ -76,14 +86,26 @@ def test_a_job_runs_if_it_is_named_beside_its_app(restart):
 
 def test_an_app_of_finished_tasks_runs_again_with_a_warning(restart):
     asked, said = restart({"restore": "done", "seed": "done"})
-    warning = "restore, seed have finished, and this runs them again; name those that should run"
+    warning = "restore, seed have ended, and this runs them again; name those that should run"
     assert (asked, said.splitlines()[0]) == ([], f"warning: {warning}")
 
 
-def test_a_finished_service_that_only_looks_like_a_server_runs_again_with_a_warning(restart):
-    asked, said = restart({"db": "failed", "api": "done", "seed": "done"})
-    warning = "warning: api has finished, and this runs it again; name those that should run"
-    assert (asked, said.splitlines()[0]) == (["api", "db"], warning)
+@pytest.mark.parametrize(
+    ("states", "restarted", "doubtful"),
+    [
+        ({"db": "failed", "api": "done", "seed": "done"}, ["api", "db"], "api has"),
+        ({"db": "failed", "loader": "done", "seed": "done"}, ["db", "loader"], "db, loader have"),
+        ({"scripted": "failed", "client": "runs"}, [], "scripted has"),
+    ],
+)
+def test_a_service_that_may_be_no_server_runs_again_with_a_warning(
+    restart, states, restarted, doubtful
+):
+    asked, said = restart(states)
+    assert (asked, said.partition(" ended, and this runs")[0]) == (
+        restarted,
+        f"warning: {doubtful}",
+    )
 
 
 @pytest.mark.parametrize(("status", "is_left_out"), [("done", True), ("failed", False)])
