@@ -2,10 +2,12 @@
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
+from itertools import chain
 
 from cli.finished_tools import followers, run_again
 from orb.cluster import ServiceView
-from orb.combined_specs import aligned, beside, by_name, files_of, missing
+from orb.combined_specs import aligned, beside, by_name, files_of, missing, volumes_of
+from orb.data_folders import database_volumes
 from orb.errors import InvalidInput
 from orb.one_time_work import looks_like_work
 from orb.spec import AppSpec, RestartCondition, ServiceSpec
@@ -42,12 +44,29 @@ def refuse_reused_keys(now: AppSpec, spec: AppSpec, whole: AppSpec, declared: Ap
     another service, because the *declared* app uses its key for that."""
     keys = [key for key in reused_keys(now, declared) if key in by_name(spec.volumes)]
     for one in missing(whole.services, spec.services):
-        if key := next((key for key in keys if key in one.task.named_volumes), ""):
+        reused = (key for key in keys if key in one.task.named_volumes)
+        if key := next(chain(reused, _joins_other_data(one, now, spec, declared)), ""):
             raise InvalidInput(
                 f"{one.name} would get another service's volume: it still uses the key {key}, "
                 "which the manifest has given to another volume",
                 remedy=f"apply {one.name} too, or choose another key for the new volume",
             )
+
+
+def _joins_other_data(
+    kept: ServiceSpec, now: AppSpec, spec: AppSpec, declared: AppSpec
+) -> Iterator[str]:
+    """The keys by which a database would follow to a volume that the manifest does not give it, and
+    that a service gets which has not shared its data."""
+    before, own = by_name(now.services), by_name(declared.services).get(kept.name)
+    had = {one.target: one for one in before[kept.name].task.container.mounts}
+    for mount in database_volumes(kept.task):
+        is_meant = own is not None and mount.source in own.task.named_volumes
+        if is_meant or mount.own_name == had[mount.target].own_name:
+            continue
+        users = (one.name for one in spec.services if mount.source in one.task.named_volumes)
+        if any(one not in before or mount.source not in volumes_of(before[one]) for one in users):
+            yield mount.source
 
 
 def with_linked_names(spec: AppSpec, now: AppSpec, links: Collection[tuple[str, str]]) -> AppSpec:

@@ -36,7 +36,7 @@ def with_keys_of(held: AppSpec, declared: AppSpec, *, only_clashes: bool = False
         for one in held.volumes
         if (name := own_name(one)) and names.get(one.name) != name
         if _has_other_users(one.name, held, declared)
-        or (name in wanted and (one.name in names or not only_clashes))
+        or (name in wanted and (not only_clashes or _is_given_up(one.name, held, declared)))
     }
     staying = {one.name: own_name(one) for one in held.volumes if one.name not in moving}
     keys = {
@@ -60,10 +60,20 @@ def _has_other_users(key: str, held: AppSpec, declared: AppSpec) -> bool:
     """Whether the key has passed to other services: none of its former users is declared with it,
     or one has another key in its place. It then stands for another volume, and not for a new `name`
     that its former users must follow."""
+    return bool(_users(key, declared) - _users(key, held)) and _is_given_up(key, held, declared)
+
+
+def _is_given_up(key: str, held: AppSpec, declared: AppSpec) -> bool:
+    """Whether the key is declared, but not for its former users. If they keep it, it has only got
+    another `name`, also if the former volume stays beside it, as for an upgrade."""
     before, now = _keys_by_mount(held), _keys_by_mount(declared)
-    had, has = ({name for (name, _), one in each.items() if one == key} for each in (before, now))
     has_left = any(one == key != now.get(place, key) for place, one in before.items())
-    return bool(has - had) and (has_left or has.isdisjoint(had))
+    is_declared = any(one.name == key for one in declared.volumes)
+    return is_declared and (has_left or _users(key, declared).isdisjoint(_users(key, held)))
+
+
+def _users(key: str, app: AppSpec) -> set[str]:
+    return {one.name for one in app.services if key in one.task.named_volumes}
 
 
 def _keys_by_mount(app: AppSpec) -> Mapping[tuple[str, str], str]:

@@ -53,7 +53,7 @@ BUGS = (
     Bug(
         "kept-service-follows-key",
         "orb/volume_keys.py",
-        "return bool(has - had) and (has_left or has.isdisjoint(had))",
+        "return is_declared and (has_left or _users(key, declared).isdisjoint(_users(key, held)))",
         "return False",
         VOLUME_KEYS,
     ),

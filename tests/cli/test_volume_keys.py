@@ -146,3 +146,25 @@ def test_a_backup_of_both_volumes_does_not_make_them_shared(orbctl, cluster, pat
     (request,) = cluster.asked("Apply")
     sent = to_record(request.spec, AppSpec, "spec")
     assert volumes(sent) | {"tool": ""} == {"cache": "rd", "db": "pg", "tool": ""}
+
+
+@pytest.mark.parametrize("words", [["db"], []], ids=["named", "profile"])
+def test_a_backup_follows_an_upgrade_that_keeps_the_former_volume(orbctl, cluster, words):
+    backup = "backup: {image: backup, volumes: ['data:/from']}"
+    hold(cluster, from_text(f"services: {{{DB}, {backup}}}\nvolumes: {{data: {{name: pg17}}}}"), 2)
+    backup = backup if words else backup.replace("image:", "profiles: [tools], image:")
+    from_text(
+        f"services: {{{DB}, {backup}}}\nvolumes: {{data: {{name: pg18}}, old: {{name: pg17}}}}"
+    )
+    orbctl("apply", "-d", *words)
+    (request,) = cluster.asked("Apply")
+    assert volumes(to_record(request.spec, AppSpec, "spec")) == {"backup": "pg18", "db": "pg18"}
+
+
+def test_a_kept_database_does_not_follow_a_backup_to_the_volume_of_a_cache(orbctl, cluster):
+    db = "db: {image: postgres, volumes: ['data:/var/lib/postgresql/data']}"
+    backup = "backup: {image: backup, volumes: ['data:/from']}"
+    hold(cluster, from_text(f"services: {{{db}, {backup}}}\nvolumes: {{data: {{name: pg}}}}"), 2)
+    from_text(f"services: {{{CACHE}, {backup}}}\nvolumes: {{data: {{name: rd}}}}")
+    result = orbctl("apply", "-d", "--keep")
+    assert (result.exit_code, "db would get another service's volume" in result.stderr) == (2, True)
