@@ -73,7 +73,7 @@ class Latency:
         self._target_ms = 0
         """The target of the last call."""
         self._retries: tuple[Millis, Millis] | None = None
-        """The first and the last report of retried requests that have come without a pause."""
+        """The first and the last report of slow retried requests that came without a pause."""
 
     def __len__(self) -> int:
         """The number of slices."""
@@ -86,9 +86,11 @@ class Latency:
     def add_retried(self, counts: Sequence[int], now: Millis) -> None:
         """Add responses that needed several attempts, once that lasts, as at a full backlog. A node
         that fails causes some too, and more replicas would not help."""
-        since, last = self._retries or (now, now)
-        self._retries = (since if 0 <= now - last <= RETRIES_PAUSE_MS else now), now
-        if now - self._retries[0] >= RETRIES_LAST_MS:
+        is_slow = any(counts[bisect_right(LATENCY_BOUNDS_MS, self._target_ms) :])
+        if is_slow:
+            since, last = self._retries or (now, now)
+            self._retries = (since if 0 <= now - last <= RETRIES_PAUSE_MS else now), now
+        if not is_slow or (self._retries and now - self._retries[0] >= RETRIES_LAST_MS):
             self.add(counts)
 
     def needed(
