@@ -32,7 +32,8 @@ ASKED_FIRST: Final = 200
 """Nodes that are asked first whether they have an image, or may receive it; usually one of them has
 it."""
 REGISTRY_TRIES_MAX: Final = 3
-"""Nodes that ask a registry, one after the other, until one gets an answer."""
+"""Nodes that ask a registry, one after the other, until one gets an answer. Two from further down
+the list are asked last."""
 SEEDS: Final = 2
 """Nodes that receive an image before a release needs it; other nodes copy it from them."""
 COPIES_WITHIN_S: Final = 1.0
@@ -159,20 +160,14 @@ class _Finder:
             login=logins.stored(self._state, self._environment, host),
         )
         answer = pb.ImageAnswer(why=f"{host} did not get the request")
-        for nodes in self._askers():
-            answer, *others = await asyncio.gather(*(self._asked(one, ask, host) for one in nodes))
-            if found := next((one for one in (answer, *others) if one.pin), None):
-                return found
-        return answer
-
-    def _askers(self) -> list[list[NodeName]]:
-        """The nodes that ask a registry, in turns. Two from further down the list join the last
-        turn: neighbours by name, such as all database nodes, often share a firewall."""
-        turns = [[node] for node in self._nodes[:REGISTRY_TRIES_MAX]]
+        for node in self._nodes[:REGISTRY_TRIES_MAX]:
+            if (answer := await self._asked(node, ask, host)).pin:
+                return answer
+        # Neighbours by name, such as all database nodes, often share a firewall.
         rest = self._nodes[REGISTRY_TRIES_MAX : len(self._nodes) - len(self._without_engine)]
-        if rest:
-            turns[-1] += dict.fromkeys((rest[len(rest) // 2], rest[-1]))
-        return turns
+        further = dict.fromkeys((rest[(len(rest) - 1) // 2], rest[-1]) if rest else ())
+        others = await asyncio.gather(*(self._asked(node, ask, host) for node in further))
+        return next((one for one in others if one.pin), answer)
 
     async def _asked(self, node: NodeName, ask: agent_pb2.AskImage, host: str) -> pb.ImageAnswer:
         try:

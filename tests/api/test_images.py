@@ -195,7 +195,9 @@ def test_an_engine_that_does_not_answer_is_named_when_an_image_is_not_found() ->
     assert list(run(story()).answers) == [pb.ImageAnswer(why=SILENT)]
 
 
-@pytest.mark.parametrize(("others", "asked"), [(0, []), (1, ["web0"]), (9, ["web4", "web8"])])
+@pytest.mark.parametrize(
+    ("others", "asked"), [(0, []), (1, ["web0"]), (2, ["web0", "web1"]), (9, ["web4", "web8"])]
+)
 def test_nodes_from_all_over_the_list_ask_a_registry(others, asked) -> None:
     """Neighbours by name often share a firewall."""
     names = ("db0", "db1", "db2", *(f"web{number}" for number in range(others)))
