@@ -17,9 +17,15 @@ from tests.raft.test_transport import Contexts, listening, until
 TRIES = 20
 
 
-class NoPause(random.Random):
+class Pauses(random.Random):
+    """None between the tries, and a long one after the last: asyncio can leave a socket open if it
+    is cancelled while it connects."""
+
+    made = 0
+
     def uniform(self, *_bounds):
-        return 0.0
+        self.made += 1
+        return 0.0 if self.made < TRIES else 3_600.0
 
 
 @pytest.fixture(autouse=True)
@@ -47,19 +53,18 @@ def buffers() -> int:
 async def test_ended_connections_keep_no_buffers(
     contexts: Contexts, caller: str, expected: str, *, is_dropped: bool
 ) -> None:
-    before, changes = buffers(), []
+    before, pauses = buffers(), Pauses()
     async with listening(contexts) as (port, _):
-        link = Link(expected, [f"127.0.0.1:{port}"], contexts[caller][1], NoPause())
+        link = Link(expected, [f"127.0.0.1:{port}"], contexts[caller][1], pauses)
 
         def changed() -> None:
-            changes.append(link.connected)
             if is_dropped and link.connected:
                 asyncio.get_running_loop().call_later(0.005, link.drop)
 
         keeping = asyncio.ensure_future(link.keep(changed))
-        await until(lambda: changes.count(False) >= TRIES)
+        await until(lambda: pauses.made >= TRIES)
         kept = buffers() - before
         keeping.cancel()
         await asyncio.gather(keeping, return_exceptions=True)
 
-    assert kept <= 4  # both ends of the present connection and of the last one
+    assert kept <= 4  # at most both ends of the last two connections
