@@ -30,6 +30,8 @@ CELLS_MAX: Final = 10_000
 """Servers refuse more rows or columns. Scripts set a huge COLUMNS to keep lines whole."""
 PASTE_SECONDS: Final = 0.2
 """Input that follows within this time belongs to the same paste."""
+SIGNAL_SECONDS: Final = 0.2
+"""The longest delay of a signal during a prompt."""
 
 
 def size(*, has_changed: bool = False) -> tuple[int, int]:
@@ -86,7 +88,7 @@ def hidden_line(prompt: str) -> bytes | None:
     try:
         write("stderr", prompt.encode())
         line, rest = b"", b""
-        while not line.endswith(b"\n") and (more := _read(descriptor)):
+        while not line.endswith(b"\n") and (more := _typed(descriptor)):
             line = (line + more).lstrip(b"\n")  # after an early Enter, the shell would get it
         line = line.removesuffix(b"\n")
         tty.setcbreak(descriptor, termios.TCSANOW)  # the last line may have no end
@@ -96,6 +98,13 @@ def hidden_line(prompt: str) -> bytes | None:
         termios.tcsetattr(descriptor, termios.TCSAFLUSH, before)
         write("stderr", b"\n")
     return None if rest.strip() or len(line) >= LINE_BYTES_MAX else line
+
+
+def _typed(descriptor: int) -> bytes:
+    """The next input. Python handles no signal during a read that began just after it arrived."""
+    while not select.select([descriptor], [], [], SIGNAL_SECONDS)[0]:
+        pass
+    return _read(descriptor)
 
 
 @contextlib.contextmanager
