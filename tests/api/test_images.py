@@ -212,3 +212,19 @@ def test_nodes_from_all_over_the_list_ask_a_registry(others, asked) -> None:
     request = pb.FindImagesRequest(questions=[pb.ImageQuestion(image="registry.example/app:1")])
     (answer,) = run(find_images(agents.parts, agents, request)).answers
     assert (found, "said to db2:" in answer.why) == (["db0", "db1", "db2", *asked], True)
+
+
+@pytest.mark.parametrize("holder", ["web4", "web8"])
+def test_an_image_is_found_if_only_a_further_node_reaches_the_registry(holder) -> None:
+    class Firewalled(Agents):
+        def tell(self, node, message):
+            found = agent_pb2.ImageFound(question=message.ask_image.question)
+            if node == holder and message.ask_image.registry:
+                found.pin = PIN
+            self.questions.answered(node, found)
+
+    names = ("db0", "db1", "db2", *(f"web{number}" for number in range(9)))
+    agents = Firewalled(a_state_with(*map(a_node, names)))
+    request = pb.FindImagesRequest(questions=[pb.ImageQuestion(image="registry.example/app:1")])
+
+    assert [one.pin for one in run(find_images(agents.parts, agents, request)).answers] == [PIN]

@@ -133,6 +133,8 @@ REST = (0,) * len(LATENCY_BOUNDS_MS)
         {"latency_ms": (1, 2)},
         {"latency_ms": (-1, *[0] * len(LATENCY_BOUNDS_MS))},
         {"requests": 2**60},
+        {"latency_ms": (0, *REST), "retried_ms": (1,)},
+        {"latency_ms": (0, *REST), "retried_ms": (-1, *REST)},
         {"expired_ms": (1,)},
         {"latency_ms": (0, *REST), "expired_ms": (1, *REST)},
         {"latency_ms": (1, *REST), "expired_ms": (-1, *REST)},

@@ -3,7 +3,7 @@
 from controlplane.metrics.latest import FRESH_MS, Latest, Reported, Total, Totals
 from orb.ids import Millis, NodeName, TaskId
 from orb.metrics import MetricsReport, NodeMetrics, TaskMetrics
-from orb.routes import NO_REVISION, Traffic
+from orb.routes import LATENCY_BOUNDS_MS, NO_REVISION, Traffic
 from tests.factories import a_service, a_service_key, a_state_with
 
 N1, N2 = NodeName("n1"), NodeName("n2")
@@ -48,3 +48,18 @@ def test_requests_that_reached_no_task_are_kept_while_their_service_exists() -> 
     )
 
     assert totals.known() == {(web, NO_REVISION): Total(requests=3, errors=3)}
+
+
+def test_the_counters_have_the_times_of_retried_requests() -> None:
+    web, none = a_service_key(), [0] * (len(LATENCY_BOUNDS_MS) - 1)
+    seen = Traffic(
+        service=web,
+        revision=NO_REVISION,
+        requests=5,
+        latency_ms=(3, 0, *none),
+        retried_ms=(0, 2, *none),
+    )
+    totals = Totals(a_state_with(a_service()))
+    totals.add([seen])
+
+    assert totals.known() == {(web, NO_REVISION): Total(requests=5, latency=[3, 2, *none])}

@@ -301,6 +301,18 @@ def test_retried_requests_add_replicas_only_if_they_go_on(reports, replicas) -> 
     assert [one.new for one in world.decided()] == replicas
 
 
+def test_quick_retries_do_not_make_a_cut_look_like_a_backlog() -> None:
+    world, buckets = World(BY_LATENCY), (*LATENCY_BOUNDS_MS, None)
+    quick, slow = (tuple(150 * (one == ms) for one in buckets) for ms in (50, 500))
+    for retried in [quick] * 6 + [slow] * 4:
+        seen = Traffic(service=WEB, revision=1, requests=300, latency_ms=quick, retried_ms=retried)
+        world.now = Millis(world.now + 2_000)
+        world.workloads.counted(NODES[0], [seen], world.now)
+        world.watch()
+
+    assert world.decided() == []
+
+
 def test_no_replica_goes_while_answers_are_too_slow_or_do_not_come() -> None:
     few = World(BY_LATENCY)
     few.want(10)

@@ -4,6 +4,8 @@ from dataclasses import replace
 
 import pytest
 
+from controlplane.api.look import Filter
+from controlplane.api.rollouts import rollouts
 from controlplane.state.commands import Steering, SteerRollout
 from controlplane.state.shares import weights
 from controlplane.state.tables import Task
@@ -22,6 +24,7 @@ from orb.spec import (
 )
 from orb.traffic import Gate, RolloutSpec
 from orb.work import Report
+from tests.api.looks import a_look
 from tests.factories import a_service_key, a_service_spec, a_task_spec
 from tests.reconcilers.settling import Toy, failed
 
@@ -204,6 +207,8 @@ def test_the_steps_with_too_few_requests_are_known_until_the_next_version() -> N
     toy.traffic = {(WEB, 2): Measured(requests=700)}
     toy.run(200)
     assert (versions(toy).keys(), toy.state.services[WEB].rollout.unjudged) == ({2}, (1,))
+    shown = rollouts(replace(a_look(toy.state), now=toy.now), Filter())
+    assert [list(one.unjudged_steps) for one in shown] == [[1]]
     toy.apply_app(web("app:v3"))
     assert toy.state.services[WEB].rollout.unjudged == ()
 

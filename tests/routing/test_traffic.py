@@ -7,6 +7,7 @@ from controlplane.routing.traffic import (
     SLICE_MS,
     SLICES_MAX,
     Window,
+    by_service,
     percentile,
     together,
 )
@@ -116,3 +117,11 @@ def test_retried_requests_count_for_people_but_not_for_gates() -> None:
 
     window.add([seen(1, b1=1)], Millis(START + SLICE_MS))
     assert window.sums(late) == {(WEB, 1): Measured(requests=1, latency_ms=counts(b1=1))}
+
+
+def test_the_sums_of_a_service_have_the_times_of_retried_requests() -> None:
+    window = Window()
+    window.add([replace(seen(5, b5=3), retried_ms=counts(b500=2))], START)
+    slices = window.slices_before(Millis(START + SLICE_MS), 1)
+
+    assert by_service(slices) == {WEB: Measured(requests=5, latency_ms=counts(b5=3, b500=2))}
