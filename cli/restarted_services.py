@@ -9,13 +9,15 @@ from cli.formatting import listed
 from cli.kept_services import finished_services
 from cli.screen import note
 from orb.cluster import ServiceView
-from orb.data_folders import has_database, keeps_changes_in_memory
+from orb.data_folders import has_database, is_database_image, keeps_changes_in_memory
 from orb.one_time_work import awaited, is_asked_for_health
-from orb.spec import AppSpec, Condition, ServiceSpec
+from orb.spec import AppSpec, Condition, Mount, ServiceSpec
 
 _SERVERS: Final = frozenset(
     {"keydb-server", "mariadbd", "mongod", "mysqld", "postgres", "redis-server", "valkey-server"}
 )
+_STRONG_SIGNS: Final = 3
+"""The first signs of `_likelihood`. The next one, no command, also fits the image of a restore."""
 
 
 def restarted_in(
@@ -31,7 +33,8 @@ def restarted_in(
     names = [one.name for one in services]
     chosen = {name for name in names if name not in {*ended, *work}}
     if chosen or named:
-        chosen |= {*named, *(servers & failed)}
+        contested = {one.name for one in services if _is_contested(app, views, one)}
+        chosen |= {*named, *((servers & failed) - contested)}
     else:
         tools = {one.name for one in services if one.name in work or _database_files(one)}
         chosen = servers | (failed.intersection(names) - (tools if servers else set()))
@@ -82,8 +85,29 @@ def _database_files(service: ServiceSpec) -> set[str]:
 
 
 def _rivals(app: AppSpec, service: ServiceSpec) -> list[ServiceSpec]:
-    files = _database_files(service)
-    return [one for one in app.services if one is not service and files & _database_files(one)]
+    """The other services that write the same database files, unless they are known to end."""
+    files = {(m.source, m.subpath) for m in _shared_mounts(service)}
+    work = awaited(app.services, Condition.COMPLETED)
+    others = (one for one in app.services if one is not service and one.name not in work)
+    return [
+        one
+        for one in others
+        if any((m.source, m.subpath) in files and not m.read_only for m in _shared_mounts(one))
+    ]
+
+
+def _shared_mounts(service: ServiceSpec) -> list[Mount]:
+    """Its mounts of database files, except anonymous volumes, which no other service has."""
+    files = _database_files(service) - {""}
+    return [one for one in service.task.container.mounts if one.source in files]
+
+
+def _is_contested(app: AppSpec, views: Mapping[str, ServiceView], service: ServiceSpec) -> bool:
+    """Whether it has no strong sign of a server, and others depend on a rival instead."""
+    needed = awaited(app.services, Condition.STARTED)
+    if service.name in needed or any(_likelihood(app, views, service)[:_STRONG_SIGNS]):
+        return False
+    return any(one.name in needed for one in _rivals(app, service))
 
 
 def repeated_by_restart(
@@ -98,8 +122,11 @@ def repeated_by_restart(
     def is_doubtful(service: ServiceSpec) -> bool:
         if not _database_files(service):
             return views[service.name].completed > 0
-        is_sure = any(_likelihood(app, views, service)[:4])
-        return not is_sure or any(one.name in restarted for one in _rivals(app, service))
+        rivals = _rivals(app, service)
+        is_unclear = rivals and not is_database_image(service.task.container.image)
+        signs = _STRONG_SIGNS if is_unclear else _STRONG_SIGNS + 1
+        is_sure = any(_likelihood(app, views, service)[:signs])
+        return not is_sure or any(one.name in restarted for one in rivals)
 
     ended = {*finished_services(app, views.values())}.intersection(views, restarted)
     unnamed = (one for one in app.services if one.name in ended and one.name not in named)

@@ -145,7 +145,9 @@ def _is_of_server(image: str, folder: str, target: str, pgdata: str) -> bool:
     is_named = bool(DATABASE.search(target))
     if is_named and target.startswith(_OF_PACKAGES):
         return True
-    return _is_known(image) and not is_client and (is_named or _OF_CLIENTS.isdisjoint(parts))
+    return (
+        is_database_image(image) and not is_client and (is_named or _OF_CLIENTS.isdisjoint(parts))
+    )
 
 
 def keeps_changes_in_memory(task: TaskSpec) -> bool:
@@ -160,7 +162,8 @@ def keeps_changes_in_memory(task: TaskSpec) -> bool:
     return bool(asks_itself or _IN_MEMORY_SERVER.search(started))
 
 
-def _is_known(image: str) -> bool:
+def is_database_image(image: str) -> bool:
+    """Whether it has the name of a known database."""
     return bool(DATABASE.search(repository_of(image).rpartition("/")[2]))
 
 
@@ -172,7 +175,7 @@ def _may_have_database(folder: str, target: str) -> bool:
 
 def has_database(task: TaskSpec, folder: str, target: str) -> bool:
     """Whether a known database has its files in the *folder*, which it has at *target*."""
-    is_known = _is_known(task.container.image) or DATABASE.search(target)
+    is_known = is_database_image(task.container.image) or DATABASE.search(target)
     return bool(is_known) and _may_have_database(folder, target)
 
 

@@ -19,6 +19,15 @@ SERVICES = {
     "wrapped": "{image: postgres, restart: 'no', entrypoint: [entry.sh], command: [postgres], "
     "volumes: ['d:/var/lib/postgresql/data']}",
     "loader": "{image: loader, restart: 'no', volumes: ['d:/var/lib/postgresql/data']}",
+    "backup": "{image: walg, command: [cron], volumes: ['d:/var/lib/postgresql/data:ro']}",
+    "dump": "{image: dump, restart: 'no', volumes: ['d:/var/lib/postgresql/data:ro']}",
+    "lone": "{image: postgres, restart: 'no', volumes: [/var/lib/postgresql/data]}",
+    "cache": "{image: redis, volumes: [/data]}",
+    "other": "{image: postgres, volumes: [{type: volume, source: d, "
+    "target: /var/lib/postgresql/data, volume: {subpath: other}}]}",
+    "filled": "{image: postgres, restart: 'no', command: [-c, fsync=on], "
+    "depends_on: {loader: {condition: service_completed_successfully}}, "
+    "volumes: ['d:/var/lib/postgresql/data']}",
     "client": "{image: client, depends_on: [scripted]}",
     "api": "{image: api, restart: 'no', expose: [80]}",
     "worker": "{image: worker, restart: 'no'}",
@@ -68,6 +77,11 @@ def restart(orbctl, cluster, home):
             ["client", "db"],
         ),
         ({"db": "failed", "flags": "done"}, ["db"]),
+        ({"scripted": "failed", "loader": "failed", "client": "runs"}, ["client"]),
+        ({"db": "failed", "backup": "runs", "seed": "done"}, ["backup", "db"]),
+        ({"db": "runs", "dump": "failed"}, ["db"]),
+        ({"lone": "failed", "cache": "runs", "seed": "done"}, ["cache", "lone"]),
+        ({"db": "failed", "other": "runs", "seed": "done"}, ["db", "other"]),
         ({"wrapped": "failed", "api": "failed", "restore": "done"}, ["api", "wrapped"]),
         ({"worker": "off", "db": "done"}, ["db"]),
         ({"worker": "failed", "seed": "done"}, ["worker"]),
@@ -96,6 +110,8 @@ def test_an_app_of_finished_tasks_runs_again_with_a_warning(restart):
         ({"db": "failed", "api": "done", "seed": "done"}, ["api", "db"], "api has"),
         ({"db": "failed", "loader": "done", "seed": "done"}, ["db", "loader"], "db, loader have"),
         ({"scripted": "failed", "client": "runs"}, [], "scripted has"),
+        ({"scripted": "failed", "loader": "done"}, ["loader"], "loader has"),
+        ({"filled": "failed", "loader": "done", "web": "runs"}, ["filled", "web"], "filled has"),
     ],
 )
 def test_a_service_that_may_be_no_server_runs_again_with_a_warning(
