@@ -108,11 +108,17 @@ def _name(host: str) -> str:
 
 def _password() -> str:
     if sys.stdin.isatty():
-        from cli.terminal import restored_at_signals  # imports asyncio, which help does without
-
-        with restored_at_signals():
-            return str(click.prompt("Password", hide_input=True, err=True))
+        return _typed_password()
     read = sys.stdin.buffer.read(PASSWORD_BYTES_MAX).decode("utf-8", "replace").rstrip("\r\n")
     if not read:
         raise InvalidInput("the password is missing", remedy="pass it on standard input")
     return read
+
+
+def _typed_password() -> str:
+    from cli.terminal import hidden_line  # imports asyncio, which help does without
+
+    if not (line := hidden_line("Password: ")):
+        what = "has several lines, or is too long for a terminal" if line is None else "is missing"
+        raise InvalidInput(f"the password {what}", remedy="pass it on standard input")
+    return line.decode("utf-8", "replace")
