@@ -1,6 +1,7 @@
 """Chooses the services that `restart` replaces in a whole app. One-time work is left out: an old
 restore or seed would overwrite newer data."""
 
+import re
 from collections.abc import Collection, Mapping
 from typing import Final
 
@@ -9,66 +10,94 @@ from cli.formatting import listed
 from cli.kept_services import finished_services
 from cli.screen import note
 from orb.cluster import ServiceView
-from orb.data_folders import has_database, is_database_image, keeps_changes_in_memory
+from orb.data_folders import has_database, keeps_changes_in_memory
+from orb.errors import InvalidInput
+from orb.images import repository_of
 from orb.one_time_work import awaited, is_asked_for_health
 from orb.spec import AppSpec, Condition, Mount, ServiceSpec
+from orb.volumes import DATABASE
 
 _SERVERS: Final = frozenset(
     {"keydb-server", "mariadbd", "mongod", "mysqld", "postgres", "redis-server", "valkey-server"}
 )
-_STRONG_SIGNS: Final = 3
-"""The first signs of `_likelihood`. The next one, no command, also fits the image of a restore."""
+_SERVER_IMAGE: Final = re.compile(f"({DATABASE.pattern})(ql|db)?(-server)?")
 
 
 def restarted_in(
     app: AppSpec, views: Mapping[str, ServiceView], named: Collection[str]
 ) -> list[str]:
     """The *named* services, and all others except one-time work. If nothing runs: the servers, and
-    what has failed and may be a worker; without any of these, all except jobs."""
+    what has failed and may be a worker; without any of these, all except jobs. A service that has
+    ended and shares the files of a database is chosen only if it is known to be their server."""
     ended = finished_services(app, views.values())
     work = awaited(app.services, Condition.COMPLETED)
     failed = {name for name in ended if (one := views.get(name)) and one.desired > one.completed}
     services = [one for one in app.services if not one.is_job]
     servers = {one.name for one in services if one.name not in work and _serves(app, views, one)}
-    names = [one.name for one in services]
-    chosen = {name for name in names if name not in {*ended, *work}}
+    sharers = {one.name for one in services if one.name in ended and _rivals(app, one)}
+    names = {one.name for one in services} - (sharers - servers)
+    chosen = names - {*ended, *work}
     if chosen or named:
-        contested = {one.name for one in services if _is_contested(app, views, one)}
-        chosen |= {*named, *((servers & failed) - contested)}
+        chosen |= {*named, *(servers & failed)}
     else:
         tools = {one.name for one in services if one.name in work or _database_files(one)}
-        chosen = servers | (failed.intersection(names) - (tools if servers else set()))
-    return [one.name for one in app.services if one.name in chosen] or names
+        chosen = servers | ((failed & names) - (tools if servers else set()))
+    if not chosen:
+        _refuse_to_guess(app, [one for one in services if one.name in sharers - work])
+    return [one.name for one in app.services if one.name in (chosen or names)]
+
+
+def _refuse_to_guess(app: AppSpec, sharers: Collection[ServiceSpec]) -> None:
+    """Raises InvalidInput if there are *sharers* of database files, none known to be the server."""
+    if names := sorted({each.name for one in sharers for each in (one, *_rivals(app, one))}):
+        raise InvalidInput(
+            f"nothing was restarted: {listed(names)} have the files of one database, and the "
+            "manifest does not show which is its server",
+            remedy=f"name the server, as in `orbctl restart {app.name}.SERVICE`",
+        )
 
 
 def _serves(app: AppSpec, views: Mapping[str, ServiceView], service: ServiceSpec) -> bool:
-    """Whether the manifest shows that it is a server. A restore may have the files of a database
-    too, so only the most likely service with them counts."""
+    """Whether it is known to be a server. A restore may have the files of a database too, so a
+    service with them needs stronger signs than each other one that writes them."""
     if not _database_files(service):
         return _is_called(app, service)
-    own = _likelihood(app, views, service)
-    return any(own[:-1]) and all(
-        _likelihood(app, views, one) <= own for one in _rivals(app, service)
-    )
+    own, rivals = _signs(app, views, service), _rivals(app, service)
+    if rivals:
+        return all(_signs(app, views, one) < own for one in rivals)
+    is_needed = service.name in awaited(app.services, Condition.STARTED)
+    is_usual = _runs_image_as_built(service) or keeps_changes_in_memory(service.task)
+    return any(own) or is_needed or is_usual
 
 
-def _likelihood(
+def _signs(
     app: AppSpec, views: Mapping[str, ServiceView], service: ServiceSpec
 ) -> tuple[bool, ...]:
     """The signs that a service with the files of a database is its server, strongest first."""
-    container, view = service.task.container, views.get(service.name)
-    firsts = [words[0] for words in (container.entrypoint, container.command) if words]
-    is_known = any(word.rpartition("/")[2] in _SERVERS for word in firsts)
-    rivals = {one.name for one in _rivals(app, service)}
+    view, programs = views.get(service.name), _programs(service)
+    is_known = any(word.rpartition("/")[2] in _SERVERS for word in programs)
     return (
         view is not None and view.running > 0,
         _is_called(app, service),
-        is_known or (bool(firsts) and keeps_changes_in_memory(service.task)),
-        not firsts,
-        service.name in awaited(app.services, Condition.STARTED),
-        any(word.startswith("-") for word in firsts[:1]),
-        rivals.isdisjoint(one.service for one in service.depends_on),
+        is_known or (_runs_image_as_built(service) and _has_image_of_server(service)),
     )
+
+
+def _programs(service: ServiceSpec) -> list[str]:
+    """The first words of its entrypoint and its command."""
+    container = service.task.container
+    return [words[0] for words in (container.entrypoint, container.command) if words]
+
+
+def _runs_image_as_built(service: ServiceSpec) -> bool:
+    """Whether it runs the program of its image, at most with other options."""
+    return all(word.startswith("-") for word in _programs(service))
+
+
+def _has_image_of_server(service: ServiceSpec) -> bool:
+    """Whether its image is named only after a database, unlike `postgres-restore`."""
+    name = repository_of(service.task.container.image).rpartition("/")[2]
+    return bool(_SERVER_IMAGE.fullmatch(name))
 
 
 def _is_called(app: AppSpec, service: ServiceSpec) -> bool:
@@ -88,7 +117,8 @@ def _rivals(app: AppSpec, service: ServiceSpec) -> list[ServiceSpec]:
     """The other services that write the same database files, unless they are known to end."""
     files = {(m.source, m.subpath) for m in _shared_mounts(service)}
     work = awaited(app.services, Condition.COMPLETED)
-    others = (one for one in app.services if one is not service and one.name not in work)
+    lasting = (one for one in app.services if not one.is_job and one.name not in work)
+    others = (one for one in lasting if one is not service)
     return [
         one
         for one in others
@@ -100,14 +130,6 @@ def _shared_mounts(service: ServiceSpec) -> list[Mount]:
     """Its mounts of database files, except anonymous volumes, which no other service has."""
     files = _database_files(service) - {""}
     return [one for one in service.task.container.mounts if one.source in files]
-
-
-def _is_contested(app: AppSpec, views: Mapping[str, ServiceView], service: ServiceSpec) -> bool:
-    """Whether it has no strong sign of a server, and others depend on a rival instead."""
-    needed = awaited(app.services, Condition.STARTED)
-    if service.name in needed or any(_likelihood(app, views, service)[:_STRONG_SIGNS]):
-        return False
-    return any(one.name in needed for one in _rivals(app, service))
 
 
 def repeated_by_restart(
@@ -122,11 +144,8 @@ def repeated_by_restart(
     def is_doubtful(service: ServiceSpec) -> bool:
         if not _database_files(service):
             return views[service.name].completed > 0
-        rivals = _rivals(app, service)
-        is_unclear = rivals and not is_database_image(service.task.container.image)
-        signs = _STRONG_SIGNS if is_unclear else _STRONG_SIGNS + 1
-        is_sure = any(_likelihood(app, views, service)[:signs])
-        return not is_sure or any(one.name in restarted for one in rivals)
+        is_sure = any(_signs(app, views, service)) or keeps_changes_in_memory(service.task)
+        return not is_sure and bool(_programs(service))
 
     ended = {*finished_services(app, views.values())}.intersection(views, restarted)
     unnamed = (one for one in app.services if one.name in ended and one.name not in named)

@@ -202,7 +202,8 @@ def restart(
 
     Finished one-time tasks, such as a job that fills a database, run again only if you name them,
     or if they depend on a restarted service with `restart: true`. In an app with nothing else,
-    those that have failed run again, or else all; jobs never do.
+    those that have failed run again, or else all; jobs never do. If it is unclear which of two
+    ended services is a database and which is its restore, name the database.
 
     It also resumes a paused release. On a terminal, it asks first.
     """

@@ -19,6 +19,8 @@ SERVICES = {
     "wrapped": "{image: postgres, restart: 'no', entrypoint: [entry.sh], command: [postgres], "
     "volumes: ['d:/var/lib/postgresql/data']}",
     "loader": "{image: loader, restart: 'no', volumes: ['d:/var/lib/postgresql/data']}",
+    "namesake": "{image: postgres-restore, restart: 'no', volumes: ['d:/var/lib/postgresql/data']}",
+    "shelled": "{image: redis, restart: 'no', command: [sh, -c, redis-server], volumes: [/data]}",
     "backup": "{image: walg, command: [cron], volumes: ['d:/var/lib/postgresql/data:ro']}",
     "dump": "{image: dump, restart: 'no', volumes: ['d:/var/lib/postgresql/data:ro']}",
     "lone": "{image: postgres, restart: 'no', volumes: [/var/lib/postgresql/data]}",
@@ -47,7 +49,7 @@ COUNTS = {
 
 
 @pytest.fixture
-def restart(orbctl, cluster, home):
+def attempt(orbctl, cluster, home):
     def run(states, *named):
         listed = ", ".join(f"{name}: {SERVICES[name]}" for name in states)
         app = loaded(home / "project", f"name: shop\nservices: {{{listed}}}\nvolumes: {{d: }}").app
@@ -55,7 +57,15 @@ def restart(orbctl, cluster, home):
             a_service_view(name, **{"desired": 1} | COUNTS[one]) for name, one in states.items()
         )
         describe(cluster, app, *views)
-        result = orbctl("restart", "-d", "shop", *named)
+        return orbctl("restart", "-d", "shop", *named)
+
+    return run
+
+
+@pytest.fixture
+def restart(attempt, cluster):
+    def run(states, *named):
+        result = attempt(states, *named)
         (asked,) = cluster.asked("Restart")
         return list(asked.services), result.stderr
 
@@ -87,11 +97,35 @@ def restart(orbctl, cluster, home):
         ({"worker": "failed", "seed": "done"}, ["worker"]),
         ({"app": "runs", "migrate": "runs"}, ["app"]),
         ({"seed": "done"}, []),
+        ({"db": "failed", "loader": "done", "seed": "done"}, ["db"]),
+        ({"db": "done", "namesake": "failed"}, ["db"]),
+        ({"filled": "failed", "loader": "done", "web": "runs"}, ["filled", "web"]),
+        ({"scripted": "failed", "namesake": "failed", "worker": "failed"}, ["worker"]),
+        ({"shelled": "failed", "web": "runs", "seed": "done"}, ["shelled", "web"]),
     ],
 )
 def test_one_time_work_does_not_run_again_with_a_server(restart, states, restarted):
     asked, said = restart(states)
     assert (asked, "warning" in said) == (restarted, False)
+
+
+@pytest.mark.parametrize(
+    ("states", "names"),
+    [
+        ({"scripted": "failed", "loader": "done"}, "loader, scripted"),
+        ({"scripted": "done", "namesake": "failed", "seed": "done"}, "namesake, scripted"),
+        ({"db": "done", "tuned": "failed"}, "db, tuned"),
+    ],
+)
+def test_nothing_starts_if_the_server_of_a_database_is_unknown(attempt, cluster, states, names):
+    result = attempt(states, "-y")
+    assert (result.exit_code, cluster.asked("Restart")) == (2, [])
+    assert f"{names} have the files of one database" in " ".join(result.stderr.split())
+
+
+def test_a_named_server_starts_without_its_restore(restart):
+    states = {"scripted": "failed", "loader": "failed"}
+    assert restart(states, "scripted")[0] == ["scripted"]
 
 
 def test_a_job_runs_if_it_is_named_beside_its_app(restart):
@@ -108,10 +142,7 @@ def test_an_app_of_finished_tasks_runs_again_with_a_warning(restart):
     ("states", "restarted", "doubtful"),
     [
         ({"db": "failed", "api": "done", "seed": "done"}, ["api", "db"], "api has"),
-        ({"db": "failed", "loader": "done", "seed": "done"}, ["db", "loader"], "db, loader have"),
         ({"scripted": "failed", "client": "runs"}, [], "scripted has"),
-        ({"scripted": "failed", "loader": "done"}, ["loader"], "loader has"),
-        ({"filled": "failed", "loader": "done", "web": "runs"}, ["filled", "web"], "filled has"),
     ],
 )
 def test_a_service_that_may_be_no_server_runs_again_with_a_warning(
