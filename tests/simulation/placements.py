@@ -21,7 +21,7 @@ from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Node, Service, State, Task
 from orb.colocation import joined_by
 from orb.ids import NodeName, ReplicaKey, ServiceKey
-from orb.lifecycle import ReleaseStatus, TaskState
+from orb.lifecycle import NodeStatus, ReleaseStatus, TaskState
 from orb.resources import Resources
 from orb.spec import MountKind, PublishMode, ServiceSpec, TaskSpec
 from tests.simulation.agents import Agent
@@ -200,13 +200,21 @@ def _cannot_exchange(state: State, service: Service) -> bool:
     keys = (ServiceKey(*app, name) for name in state.services_of_app[app])
     others = [state.services[key] for key in keys if key != service.key]
     return any(
-        task.revision != one.revision and fits_nowhere(state, one, task)
+        _has_no_successor(state, one)
         for other in others
         if _gives(state, service, other) or _needs(other, service)
         if _gives(state, other, service)
         for one in (service, other, *(third for third in others if _swap(state, third, other)))
-        for task in _living(state, one)
     )
+
+
+def _has_no_successor(state: State, service: Service) -> bool:
+    """Whether an old task fits nowhere with the new version, or has been lost with its data."""
+    homes = (state.nodes.get(one.home or "") for one in state.replicas_in(service.key))
+    if service.is_stateful and any(one and one.status is NodeStatus.DOWN for one in homes):
+        return True
+    old = (task for task in _living(state, service) if task.revision != service.revision)
+    return any(fits_nowhere(state, service, task) for task in old)
 
 
 def _swap(state: State, one: Service, other: Service) -> bool:
