@@ -17,6 +17,7 @@ from controlplane.state import (
     releases,
     removed_work,
     served_targets,
+    swapped_volumes,
     untried,
 )
 from controlplane.state.commands import (
@@ -109,8 +110,10 @@ def _restore(
     refused = objections.to_spec(state, command.app, spec, command.reason)
     if not refused and command.services:
         refused = _why_not_alone(spec, now, state.releases[now.app][found.number])
-    if refused:
+    is_swapped, kept = swapped_volumes.of_undo(spec, now.spec, named)
+    if refused := refused or is_swapped:
         return Refused(refused)
+    work = (*work, *kept)
     if spec == now.spec:
         notes = work or tuple(_note_on_secrets(now, found))
         return Applied(number=now.number, changed=False, details=notes)
@@ -269,6 +272,7 @@ def _way_back(state: State, now: Release, command: RollBack) -> _WayBack | None:
     if command.service:
         part = without_failed(state, good, now, spec, command.service)
         is_enough = not diffs.same(part, spec) and not heirs_in(state, part, now.spec, spec)
+        is_enough = is_enough and not swapped_volumes.moves_staying(part, now.spec, spec)
         if is_enough and not _objection_to_return(state, good, part):
             spec, who = part, f"{command.service} "
     spec, spared = _sparing(state, now, good, spec, command)

@@ -9,6 +9,7 @@ from collections.abc import Collection, Mapping
 from controlplane.state import diffs
 from controlplane.state.commands import RollBack
 from controlplane.state.former_revisions import data_of, is_off, outgoing
+from controlplane.state.swapped_volumes import swaps
 from controlplane.state.tables import Release, State
 from orb.colocation import joined_by
 from orb.combined_specs import needed_by, with_services
@@ -28,7 +29,8 @@ def with_spared(now: AppSpec, back: AppSpec, command: RollBack) -> AppSpec | Non
         before = set() if new is None or is_off(new) else _ties(new, has, staying)
         if not _ties(old, has, staying) <= before:
             return None
-    return with_services(now, back, {*has, *had} - staying)
+    spared = with_services(now, back, {*has, *had} - staying)
+    return None if any(swaps(spared, now, staying)) else spared
 
 
 def runs_on(state: State, now: Release, good: Release, spared: AppSpec) -> bool:

@@ -1,0 +1,77 @@
+"""Finds services that would get other data because two versions of an app are combined.
+
+An app declares each key of a volume once. If the key stands for different volumes in the two
+versions, the services of one version get the volume of the other.
+"""
+
+from collections.abc import Collection, Iterator, Mapping
+from typing import NamedTuple
+
+from controlplane.state.tables import Release
+from orb.combined_specs import by_name, missing
+from orb.data_folders import database_volumes
+from orb.spec import AppSpec, Mount, MountKind, ServiceSpec
+
+
+class Swap(NamedTuple):
+    """A *service* as its own version has it, whose *mount* leads to other data."""
+
+    service: ServiceSpec
+    mount: Mount
+
+
+def swaps(combined: AppSpec, own: AppSpec, names: Collection[str]) -> Iterator[Swap]:
+    """The volumes of these services that are other ones in *combined* than in their *own* app."""
+    after = by_name(combined.services)
+    for service in (one for one in own.services if one.name in names and one.name in after):
+        gets = {(one.source, one.target): _data(one) for one in _volumes(after[service.name])}
+        for mount in _volumes(service):
+            if gets.get((mount.source, mount.target), _data(mount)) != _data(mount):
+                yield Swap(service, mount)
+
+
+def moves_staying(combined: AppSpec, now: AppSpec, back: AppSpec) -> bool:
+    """Whether a service gets a volume in *combined* that it has neither *now* nor in *back*."""
+    had = by_name(back.services)
+    for service, mount in swaps(combined, now, by_name(now.services)):
+        former = _volumes(had[service.name]) if service.name in had else ()
+        if all(one.source != mount.source for one in former):
+            return True
+    return False
+
+
+def of_undo(
+    combined: AppSpec, now: AppSpec, targets: Mapping[str, Release]
+) -> tuple[str | None, list[str]]:
+    """Why services cannot return alone to their *targets*, or else warnings. A database needs its
+    own files, and no service may get a volume that it has never had. Others keep a shared one."""
+    needed = {one.name for one in missing(combined.services, now.services)} - targets.keys()
+    warnings: dict[str, None] = {}
+    for name, then in targets.items():
+        for service, mount in swaps(combined, then.spec, {name, *needed}):
+            key, is_database = mount.source, mount in database_volumes(service.task)
+            others = ", ".join(one for one in _users(combined, key) if one != service.name)
+            what = (
+                f"{service.name} cannot get its volume of release {then.number}: "
+                f"the key {key} now stands for another one, that of {others}"
+            )
+            whole = f"undo the whole app with `orbctl undo {now.name} {then.number}`"
+            if service.name not in _users(now, key):
+                return f"{what}; {whole}, or apply a manifest with what you want", []
+            if is_database:
+                return f"{what}; name {others} too, or {whole}", []
+            warnings[f"warning: {what}; it keeps that, unless you name {others} too"] = None
+    return None, list(warnings)
+
+
+def _users(app: AppSpec, key: str) -> list[str]:
+    return [one.name for one in app.services if key in one.task.named_volumes]
+
+
+def _volumes(service: ServiceSpec) -> list[Mount]:
+    return [one for one in service.task.container.mounts if one.kind is MountKind.VOLUME]
+
+
+def _data(mount: Mount) -> tuple[str, str]:
+    """What tells two volumes with one key apart. Other options may only hold a new password."""
+    return mount.own_name, mount.volume.driver_opts.get("device", "") if mount.volume else ""

@@ -1,0 +1,121 @@
+"""A key of a volume can stand for other data in another release. No service gets that unnoticed."""
+
+from dataclasses import replace
+from random import Random
+
+import pytest
+
+from controlplane.state.commands import Applied, Refused, RollBack, UndoRelease
+from controlplane.state.spared_databases import with_spared
+from controlplane.state.tables import State
+from orb.spec import Mount, MountKind, VolumeSpec
+from tests.factories import a_service_spec, a_task_spec, an_app_spec
+from tests.state.test_restored import declared, fail
+from tests.state.test_rollouts import SHOP, S, current, declare, do
+
+TARGETS = {"db": "/var/lib/postgresql/data"}
+IMAGES = {"db": "postgres"}
+
+
+def shop(volume, users, others="", *, version=1):
+    """An app whose *users* have the volume with the key `data`."""
+    if isinstance(volume, str):
+        volume = VolumeSpec(name="data", outside_name=volume)
+
+    def service(name, has_volume):
+        mount = Mount(
+            kind=MountKind.VOLUME,
+            source="data",
+            target=TARGETS.get(name, "/files"),
+            volume=volume,
+            read_only=name != "db",
+        )
+        image = f"{IMAGES.get(name, name)}:{version if name != 'backup' else 1}"
+        task = a_task_spec(image=image, mounts=(mount,) if has_volume else ())
+        return a_service_spec(name, replicas=1, task=task)
+
+    names = sorted((*users.split(), *others.split()))
+    app = an_app_spec(*(service(name, name in users.split()) for name in names))
+    return replace(app, volumes=(volume,) if users else ())
+
+
+def volumes(spec):
+    return {one.name: m.own_name for one in spec.services for m in one.task.container.mounts}
+
+
+def undo(state, *names, to=None):
+    return do(state, UndoRelease(app=SHOP, services=names, to=to))
+
+
+def bound(device, options="bind"):
+    return VolumeSpec(name="data", driver_opts={"type": "none", "o": options, "device": device})
+
+
+@pytest.mark.parametrize("version", [1, 2])
+@pytest.mark.parametrize(("old", "new"), [("pg17", "pg18"), (bound("/pg17"), bound("/pg18"))])
+def test_a_database_does_not_return_without_its_volume(old, new, version):
+    first = shop(old, "db backup")
+    state = declared(first, shop(new, "db backup", version=version), last=S.DONE)
+    assert undo(state, "db") == Refused(
+        "db cannot get its volume of release 1: the key data now stands for another one, that of "
+        "backup; name backup too, or undo the whole app with `orbctl undo shop 1`"
+    )
+    assert isinstance(undo(state, "db", "backup"), Applied)
+    assert current(state).spec == first
+
+
+def test_a_database_returns_with_the_present_options_of_its_volume():
+    new = bound("/pg", "bind,noatime")
+    state = declared(
+        shop(bound("/pg"), "db backup"), shop(new, "db backup", version=2), last=S.DONE
+    )
+    assert isinstance(undo(state, "db"), Applied)
+    assert current(state).spec == shop(new, "db backup")
+
+
+def test_another_service_keeps_a_shared_volume_with_a_warning():
+    state = declared(shop("old", "web backup"), shop("new", "web backup", version=2), last=S.DONE)
+    assert (
+        "warning: web cannot get its volume of release 1: the key data now stands for another one, "
+        "that of backup; it keeps that, unless you name backup too"
+    ) in undo(state, "web").details
+    assert current(state).spec == shop("new", "web backup")
+
+
+def test_a_service_does_not_get_the_volume_that_has_its_former_key():
+    state = declared(shop("site", "web"), shop("pg", "db", "web"), last=S.DONE)
+    assert undo(state, "web") == Refused(
+        "web cannot get its volume of release 1: the key data now stands for another one, that of "
+        "db; undo the whole app with `orbctl undo shop 1`, or apply a manifest with what you want"
+    )
+
+
+def test_a_rollback_does_not_leave_a_later_service_on_the_former_volume():
+    first = shop("site", "web")
+    state = declared(first, shop("", "", "web", version=2), shop("pg", "db", "web", version=2))
+    fail(state, "web")
+    assert current(state).spec == first
+
+
+def test_a_database_is_not_spared_if_it_would_get_another_volume():
+    command = RollBack(app=SHOP, number=2, cause="", service="web", spares=("db",))
+    now, back = shop("pg", "db", "web", version=2), shop("site", "web")
+    assert with_spared(now, back, command) is None
+    assert with_spared(now, shop("", "", "web"), command) is not None
+
+
+def test_a_service_only_gets_volumes_that_it_was_declared_with():
+    for seed in range(150):
+        chance, state, known = Random(seed), State(), set()
+        for _ in range(6):
+            users = " ".join(chance.sample(["db", "web", "backup"], chance.randint(0, 2)))
+            others = " ".join(one for one in ("web", "api") if one not in users)
+            spec = shop(chance.choice("ab"), users, others, version=chance.randint(1, 2))
+            declare(state, spec, status=chance.choice([S.DONE, S.ROLLING]))
+            known |= volumes(spec).items()
+            name = chance.choice(spec.services).name
+            if chance.random() < 0.5:
+                undo(state, name, to=chance.choice([None, 1]))
+            elif chance.random() < 0.5:
+                fail(state, name)
+            assert volumes(current(state).spec).items() <= known, seed
