@@ -250,7 +250,7 @@ def load_manifest(
     the only node. Enables the profiles of *services*. Raises InvalidInput, NotFound."""
     from cli.needed_profiles import needed_profiles
     from orb import manifest
-    from orb.manifest.files import pipes_kept
+    from orb.pipes import pipes_kept
 
     def load(wanted: tuple[str, ...]) -> Loaded:
         return manifest.load(

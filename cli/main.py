@@ -43,6 +43,7 @@ from cli.suggestions import as_typed, in_scope, suggest_variables
 from cli.top import top
 from cli.undo import undo
 from orb.errors import InvalidInput, OrbError
+from orb.pipes import pipes_kept
 
 EXIT_FAILED: Final = 1
 EXIT_USAGE: Final = 2
@@ -92,7 +93,7 @@ class CommandGroup(click.Group):
     def main(self, *arguments: Any, **options: Any) -> Any:
         """Run a command line with filtered output."""
         _open_what_is_closed()
-        with _blocking_streams(), harmless_output():
+        with _blocking_streams(), harmless_output(), pipes_kept():
             return super().main(*arguments, **options)
 
     def make_context(

@@ -3,15 +3,15 @@
 import os
 import stat
 import sys
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
-from contextvars import ContextVar
+from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
 from orb.encodings import decoded
 from orb.manifest.diagnostics import Place, Problems, excerpt
+from orb.pipes import read_once
 from orb.spec import DEFAULT_ENVIRONMENT
 
 FILE_BYTES_MAX: Final = 8 * 1024 * 1024
@@ -39,8 +39,6 @@ NOTHING: Final = Path("/dev/null")
 """The only device that is read: it stands for an empty file."""
 _STREAMS: Final = ("/dev", "/proc/self/fd")
 """The folders below which shells and scripts put the output of a command."""
-_PIPED: ContextVar[dict[Path, bytes] | None] = ContextVar("piped", default=None)
-"""The contents of pipes, inside `pipes_kept`."""
 
 
 @dataclass(slots=True)
@@ -129,24 +127,8 @@ def _shown(path: Path) -> str:
     return text if len(text) <= PATH_SHOWN_MAX else excerpt(text)
 
 
-@contextmanager
-def pipes_kept() -> Iterator[None]:
-    """A context in which a manifest can be loaded several times, even from a pipe, which is read
-    once."""
-    token = _PIPED.set({})
-    try:
-        yield
-    finally:
-        _PIPED.reset(token)
-
-
 def _content(path: Path) -> bytes:
-    kept = _PIPED.get()
-    if kept is None or (path != STANDARD_INPUT and is_file(path)):
-        return _read(path)
-    if path not in kept:
-        kept[path] = _read(path)
-    return kept[path]
+    return _read(path) if path != STANDARD_INPUT and is_file(path) else read_once(path, _read)
 
 
 def _read(path: Path) -> bytes:

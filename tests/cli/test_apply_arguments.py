@@ -369,6 +369,22 @@ def test_any_path_of_a_manifest_may_be_the_argument(
     assert applied(cluster) == {"api": "api:3", "db": "db:3", "web": "web:3"}
 
 
+@pytest.mark.parametrize("word", ["stack", "other", "./other"])
+def test_a_piped_file_of_variables_counts_however_the_manifest_is_named(
+    orbctl: Orbctl, cluster: FakeCluster, word: str
+) -> None:
+    text = MANIFEST.replace(':1"', ':${TAG:-dev}"')
+    Path("stack").write_text(text)
+    Path("other").mkdir()
+    Path("other/compose.yaml").write_text(text)
+    pipe, writer = os.pipe()
+    os.write(writer, b"TAG=3\n")
+    os.close(writer)
+    orbctl("apply", "-d", word, "--env-file", f"/dev/fd/{pipe}")
+    os.close(pipe)
+    assert applied(cluster) == {"api": "api:3", "db": "db:3", "web": "web:3"}
+
+
 @pytest.mark.parametrize("content", ["#!/bin/sh\n", "services: {api: {image: other}}\n"])
 def test_a_service_is_not_taken_for_the_file_of_its_name(
     orbctl: Orbctl, cluster: FakeCluster, content: str
