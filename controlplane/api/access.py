@@ -2,12 +2,12 @@
 
 from collections.abc import Callable
 from enum import Enum
+from functools import partial
 from typing import Final
 
+from controlplane.api.withdrawals import Withdrawals
 from controlplane.edge import Context, caller, certified_at
 from controlplane.raft.log import Log
-from controlplane.state.forgotten import is_forgotten, key_of
-from controlplane.state.tables import State
 from orb.clock import Clock
 from orb.concurrency import Work, run_until_first_ends
 from orb.errors import Denied
@@ -25,12 +25,14 @@ class Verb(Enum):
     EXECUTE = "execute"
 
 
-def permitted_user(state: State, agreement: Log, context: Context, verb: Verb) -> Identity:
+def permitted_user(
+    withdrawals: Withdrawals, agreement: Log, context: Context, verb: Verb
+) -> Identity:
     """Like `permitted`, but also refuses users whose access was withdrawn, and the certificate of a
     removed server although another one has its name now."""
     who = permitted(agreement, context, verb)
-    key = key_of(who.name if who.kind == "user" else str(who))
-    if key in state.forgotten and is_forgotten(state, key, certified_at(context)):
+    user = who.name if who.kind == "user" else str(who)
+    if withdrawals.refuses(user, partial(certified_at, context)):
         if who.kind == "server":
             raise Denied(
                 f"{who} may not {verb.value} here: a server of that name was removed after this "

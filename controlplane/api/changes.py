@@ -67,7 +67,7 @@ from controlplane.state.commands import (
     Steering,
     SteerRollout,
 )
-from controlplane.state.forgotten import FORGETTING_RULES, key_of
+from controlplane.state.forgotten import FORGETTING_RULES, USER, key_of
 from controlplane.state.nodes import JOBS_RULES
 from controlplane.state.secrets import ROLLED_MAX
 from controlplane.state.tables import State
@@ -335,7 +335,7 @@ class Changes:
 
     async def forget_user(self, request: pb.ForgetUserRequest, author: str) -> None:
         """Refuse the certificates of a user."""
-        await self._proposed(ForgetUser(user=request.user), request, author)
+        await self._proposed(ForgetUser(user=request.user.removeprefix(USER)), request, author)
 
     async def forget_server(self, name: str, author: str, *, is_repeated: bool = False) -> None:
         """Refuse the certificates of a server that was removed: its machine may be sold. If the

@@ -19,6 +19,7 @@ from controlplane.api.reading import Parts, Reading
 from controlplane.api.search import search
 from controlplane.api.servers import Servers
 from controlplane.api.top import top
+from controlplane.api.withdrawals import Withdrawals
 from controlplane.edge import Context, Edge
 from controlplane.state.tables import EVENTS_MAX
 from orb.cluster import LogLine
@@ -36,8 +37,8 @@ class Control(ControlServicer):
     def __init__(
         self, parts: Parts, reading: Reading, changes: Changes, servers: Servers, edge: Edge
     ) -> None:
-        self._parts = parts
-        self._who = partial(permitted_user, parts.state, parts.agreement)
+        self._parts, withdrawals = parts, Withdrawals(parts.state, parts.agreement)
+        self._who = partial(permitted_user, withdrawals, parts.agreement)
         self._servers = servers
         self._reading = reading
         self._changes = changes
@@ -166,7 +167,7 @@ class Control(ControlServicer):
         """Refuse the certificates of a user."""
 
         async def work() -> pb.ForgetUserReply:
-            seen = f"user {request.user}" in self._parts.ends.known()
+            seen = f"user {request.user.removeprefix('user:')}" in self._parts.ends.known()
             author, clock = str(self._who(context, Verb.CHANGE)), self._parts.clock
             # Certificates are dated in seconds, and those of the second of the change stay valid.
             await clock.sleep((1_001 - clock.now() % 1_000) / 1_000)

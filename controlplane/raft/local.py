@@ -94,6 +94,10 @@ class LocalLog:
     async def barrier(self) -> None:
         """Return at once: the state has all acknowledged entries."""
 
+    def unapplied(self) -> tuple[bytes, ...]:
+        """None: each entry is applied at once."""
+        return ()
+
     def status(self) -> LogStatus:
         """The status of a leader without followers."""
         member = Member(self._name, "local", Role.LEADER, healthy=True, software=self._software)

@@ -228,6 +228,10 @@ class Log(Protocol):
         """
         ...
 
+    def unapplied(self) -> Iterable[bytes]:
+        """The entries in this server's log that its state lacks, committed or not, oldest first."""
+        ...
+
     def status(self) -> LogStatus:
         """The current status."""
         ...

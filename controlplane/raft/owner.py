@@ -2,11 +2,11 @@
 
 import asyncio
 from bisect import bisect_left
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import closing
 from typing import Final
 
-from controlplane.raft.core import RaftState
+from controlplane.raft.core import Kind, RaftState
 from controlplane.raft.disk import FolderDisk
 from controlplane.raft.log import FIRST_RELEASE, CanRead, LogStatus
 from controlplane.raft.messages import Sent, Unreached
@@ -102,6 +102,13 @@ class ClusterLog(Observer):
     async def barrier(self) -> None:
         """Return once this server's state holds every entry acknowledged before the call."""
         await self._answer(lambda answer: self._server.barrier(lambda error: answer(None, error)))
+
+    def unapplied(self) -> Iterator[bytes]:
+        """The entries in this server's log that its state lacks, committed or not, oldest first."""
+        journal = self._server.journal
+        start = max(self._server.last_applied, journal.first_index) + 1
+        rows = journal.rows(start, max(0, journal.last_index - start + 1))
+        return (command[1:] for command, _, _ in rows if command[0] == Kind.REGULAR)
 
     async def changes(self) -> AsyncIterator[LogStatus]:
         """Yield the status at once, and again after it or the state has changed (coalesced)."""

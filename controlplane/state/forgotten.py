@@ -72,7 +72,10 @@ def how_to_return(state: State, node: str, now: Millis) -> str:
 
 
 def is_forgotten(state: State, name: str, certified_at: Millis | None) -> bool:
-    """Whether the node or user was removed after its certificate had been created. Certificates
-    give the time in whole seconds."""
-    removed_at = state.forgotten.get(name, Millis(0))
+    """Whether the node or user was removed after its certificate had been created."""
+    return is_before(certified_at, state.forgotten.get(name, Millis(0)))
+
+
+def is_before(certified_at: Millis | None, removed_at: Millis) -> bool:
+    """Whether a certificate is older than a removal. It gives the time in whole seconds."""
     return certified_at is not None and certified_at // 1000 < removed_at // 1000

@@ -41,6 +41,9 @@ class FakeLog:
     async def barrier(self) -> None:
         self.barriers += 1
 
+    def unapplied(self) -> tuple[bytes, ...]:
+        return ()
+
     def status(self) -> LogStatus:
         return self.now
 
