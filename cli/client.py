@@ -111,9 +111,9 @@ class Client:
         async for reply in self._watch(query):
             yield views_in(reply, query)
 
-    async def watch_status(self) -> AsyncIterator[StatusView]:
+    async def watch_status(self, *, stale: bool = False) -> AsyncIterator[StatusView]:
         """The summary of the cluster after each change."""
-        async for reply in self._watch(Query(kind="status")):
+        async for reply in self._watch(Query(kind="status", stale=stale)):
             yield to_record(reply.status, StatusView)
 
     async def _watch(self, query: Query) -> AsyncIterator[pb.GetReply]:

@@ -1,7 +1,8 @@
 """`orbctl context`: lists and selects the known clusters."""
 
 import os
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import click
@@ -124,11 +125,12 @@ def add(
         environment=environment or scope.environment_name or (known.environment if known else ""),
         folder=known.folder if known else None,
     )
-    contexts.save(made)
-    if not contexts.current_name():
-        contexts.use(name)
-    where = f" for the environment {made.environment}" if made.environment else ""
-    click.echo(f"{name} is saved{where}")
+    with _telling_switch():
+        contexts.save(made)
+        if not contexts.current_name():
+            contexts.use(name)
+        where = f" for the environment {made.environment}" if made.environment else ""
+        click.echo(f"{name} is saved{where}")
     if not reachable(certs / "ca.pem").is_file():
         note(f"warning: {certs} has no ca.pem\n  → copy the folder of your certificate there")
 
@@ -137,9 +139,25 @@ def add(
 @click.argument("name", shell_complete=completes("contexts"))
 def remove(name: str) -> None:
     """Remove a context; the cluster is not changed."""
-    if not contexts.remove(name):
-        raise NotFound(f"there is no context {name!r}", remedy="see `orbctl context list`")
-    click.echo(f"{name} is removed")
+    with _telling_switch():
+        if not contexts.remove(name):
+            raise NotFound(f"there is no context {name!r}", remedy="see `orbctl context list`")
+        click.echo(f"{name} is removed")
+
+
+@contextmanager
+def _telling_switch() -> Iterator[None]:
+    """Say if commands in this folder reach another cluster afterwards."""
+    before = _used_here()
+    yield
+    if before and (after := _used_here()) not in {"", before}:
+        note(f"warning: commands now use the context {after} instead of {before}")
+
+
+def _used_here() -> str:
+    with suppress(OrbError):
+        return contexts.resolve(None, os.environ, Path.cwd()).name
+    return ""
 
 
 def _current_context(scope: Scope) -> str:

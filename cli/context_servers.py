@@ -8,6 +8,7 @@ from dataclasses import replace
 
 from cli import contexts
 from cli.contexts import SERVERS_PER_CONTEXT_MAX, Context
+from cli.formatting import system_error
 from cli.screen import note
 from orb.cluster import StatusView
 
@@ -41,7 +42,11 @@ def adding(new: str, gone: str = "") -> Change:
 
 def update_context(context: Context, change: Change) -> None:
     """Update the addresses in a stored context; all other lists must be updated by hand."""
-    listed = store_servers(context, change)
+    try:
+        listed = store_servers(context, change)
+    except OSError as error:  # the cluster has changed all the same
+        listed = ()
+        note(f"warning: the context {context.name} keeps its former servers: {system_error(error)}")
     if listed and listed != context.servers:
         note(f"the context {context.name} now lists {', '.join(listed)}")
     note("update `servers` in the files of all servers and agents, and in other users' contexts")

@@ -69,7 +69,7 @@ def new(
     it copies a Compose file and adds comments where a cluster differs. It never replaces a file
     without asking.
     """
-    from orb.manifest.files import manifest_in
+    from orb.manifest.files import manifest_in, other_manifests
 
     if target == Path("-"):
         raise InvalidInput(
@@ -82,6 +82,11 @@ def new(
         _write(path, _ask_for_manifest(path, name, image, port), None)
         click.echo(f"{path} is written.")
         file = "" if manifest_in(Path()) == path else f" -f {shlex.quote(str(path))}"
+        for hidden in () if file else other_manifests(path):
+            note(
+                f"warning: Orb and Compose now ignore {hidden}\n"
+                f"  → to deploy that file instead, delete {path}"
+            )
         note(f"Next: `orbctl config{file}` shows what it means, `orbctl apply{file}` runs it.")
         return
     if not (name is None and image is None and port is None):

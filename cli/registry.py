@@ -9,6 +9,7 @@ from cli.completion import completes
 from cli.output import output_option, print_views
 from cli.queries import Query
 from cli.scope import Scope, with_scope, yes_option
+from orb.encodings import decoded
 from orb.errors import InvalidInput
 from orb.images import (
     LOGIN_CHARACTERS_MAX,
@@ -107,18 +108,25 @@ def _name(host: str) -> str:
 
 
 def _password() -> str:
-    if sys.stdin.isatty():
-        return _typed_password()
-    read = sys.stdin.buffer.read(PASSWORD_BYTES_MAX).decode("utf-8", "replace").rstrip("\r\n")
-    if not read:
+    """The password, also from a file with a byte order mark. Raises InvalidInput."""
+    content = _typed() if sys.stdin.isatty() else sys.stdin.buffer.read(PASSWORD_BYTES_MAX)
+    try:
+        password = decoded(content).rstrip("\r\n")
+    except UnicodeDecodeError:
+        raise InvalidInput(
+            "the password is not UTF-8 text: nothing was stored", remedy="save it as UTF-8"
+        ) from None
+    if not password:
         raise InvalidInput("the password is missing", remedy="pass it on standard input")
-    return read
+    return password
 
 
-def _typed_password() -> str:
+def _typed() -> bytes:
     from cli.terminal import hidden_line  # imports asyncio, which help does without
 
-    if not (line := hidden_line("Password: ")):
-        what = "has several lines, or is too long for a terminal" if line is None else "is missing"
-        raise InvalidInput(f"the password {what}", remedy="pass it on standard input")
-    return line.decode("utf-8", "replace")
+    if (line := hidden_line("Password: ")) is None:
+        raise InvalidInput(
+            "the password has several lines, or is too long for a terminal: nothing was stored",
+            remedy="save it in a file, and pass that on standard input",
+        )
+    return line

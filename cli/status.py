@@ -52,11 +52,11 @@ def status(scope: Scope, *, output: str, watch: bool, stale: bool) -> None:
 
     async def for_ever(client: Client) -> None:
         screen = Screen()
-        async for view in client.watch_status():
+        async for view in client.watch_status(stale=stale):
             if output in {"json", "yaml"}:
                 print_watched(single("status", view), output)
             else:
-                lines = partial(_summary_lines, client, view, output, stale=False)
+                lines = partial(_summary_lines, client, view, output, stale=stale)
                 screen.draw(await despite_outage(lines))
 
     scope.run(for_ever if watch else once)

@@ -11,7 +11,7 @@ from controlplane.api.replicas import number_of
 from controlplane.api.spared_databases import spared_by
 from controlplane.state import counts, first_release
 from controlplane.state.events import NODES_PER_EVENT_MAX
-from controlplane.state.tables import Event, Release, Service, State
+from controlplane.state.tables import EVENTS_MAX, Event, Release, Service, State
 from controlplane.state.upgraded_databases import upgraded_in
 from orb.cluster import EventView, ReleaseView, ServiceView
 from orb.errors import InvalidInput, NotFound
@@ -61,10 +61,12 @@ def _only_scales(state: State, release: Release) -> bool:
 
 def events(look: Look, wanted: Filter) -> tuple[EventView, ...]:
     """The newest matching events, oldest first."""
-    number = number_of(wanted.name)
+    number, limit = number_of(wanted.name), wanted.limit or EVENTS_SHOWN
+    if wanted.after and not wanted.limit:  # the caller continues a list, and wants no gap
+        limit = EVENTS_MAX
     found: list[EventView] = []
     for event in chain(reversed(look.state.events), reversed(look.state.lasting)):
-        if event.sequence <= wanted.after or len(found) >= (wanted.limit or EVENTS_SHOWN):
+        if event.sequence <= wanted.after or len(found) >= limit:
             break
         if _is_wanted(event, wanted, number):
             found.append(_event_view(event))

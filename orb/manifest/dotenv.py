@@ -22,6 +22,7 @@ _LAST_SPACES: Final = re.compile(r"(?<![^\S\x1c-\x1f])[^\S\x1c-\x1f]++\Z")
 """Unlike Compose, Python counts the separators of ASCII as spaces."""
 _RAW_NAME: Final = re.compile(r"[^\s\0]+")
 _GOOD_NAME: Final = re.compile(r"[\w.\-\[\]]+")
+_NO_VALUE: Final = "this line sets no variable; it may have another encoding than the first"
 _NOT_A_PAIR: Final = "this line is not NAME=value"
 _ESCAPE: Final = re.compile(r"\\(?:([abfnrtv\\\"$])|0(?!000)([0-9]{0,3}))")
 _OCTAL: Final = re.compile(r"[0-3][0-7]{2}")
@@ -103,6 +104,8 @@ class _Dotenv:
             if value is None:
                 if name in self.outside:
                     self.found[name] = self.outside[name]
+                elif not name.isascii():
+                    self.problems.warn(place, _NO_VALUE, "Save the whole file as UTF-8.")
                 continue
             try:
                 self.found[name] = substitution.text(value, place) if expand else value

@@ -291,6 +291,18 @@ def test_a_watch_of_events_that_begins_with_none_misses_nothing_of_a_burst(tmp_p
     assert serve(tmp_path, story) == 2 * EVENTS_SHOWN
 
 
+def test_events_after_a_number_have_no_gap(tmp_path: Path) -> None:
+    async def story(served: Serving) -> list[str]:
+        about = events.About(environment="default", app="shop")
+        for number in range(2 * EVENTS_SHOWN):
+            events.record(served.state, Stamp(1, Millis(1), "ann"), "a.kind", f"{number}", about)
+        first = served.state.events[-2 * EVENTS_SHOWN].sequence
+        asked = pb.GetRequest(kind=pb.KIND_EVENTS, app="shop", after=first)
+        return [one.message for one in (await served.control().Get(asked, timeout=10)).events]
+
+    assert serve(tmp_path, story) == [f"{number}" for number in range(1, 2 * EVENTS_SHOWN)]
+
+
 def test_the_digest_of_the_state_can_be_asked_for(tmp_path: Path) -> None:
     async def story(served: Serving) -> list[str]:
         control = served.control()

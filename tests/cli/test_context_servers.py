@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from cli import contexts
-from cli.context_servers import adding, store_servers
+from cli.context_servers import adding, store_servers, update_context
 from cli.contexts import Context
 
 
@@ -30,3 +30,15 @@ def test_a_context_that_has_got_other_certificates_stays_as_it_is(prod: Context)
     other = replace(prod, certificates=prod.certificates / "other")
     contexts.save(other)
     assert (store_servers(prod, adding("127.0.0.3:1")), contexts.load("prod")) == ((), other)
+
+
+def test_a_context_that_cannot_be_written_is_no_failure(
+    prod: Context, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    (stored,) = tmp_path.rglob("prod.toml")
+    stored.with_name("prod.toml.partial").mkdir()
+    update_context(prod, adding("127.0.0.3:1"))
+    assert capsys.readouterr().err.splitlines() == [
+        f"warning: the context prod keeps its former servers: {stored}.partial: Is a directory",
+        "update `servers` in the files of all servers and agents, and in other users' contexts",
+    ]

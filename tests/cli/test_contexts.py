@@ -279,6 +279,20 @@ def test_contexts_are_listed_chosen_and_removed(home: Path) -> None:
     assert runner.invoke(main, ["context", "use", "prod"]).exit_code == 1
 
 
+def test_a_switch_to_another_cluster_is_told(home: Path) -> None:
+    save(a_context("prod"))
+    save(a_context("staging"))
+    (home / "ca.pem").touch()
+    CliRunner().invoke(main, ["context", "use", "staging"])
+    add = ["context", "add", "--server", "a:1", "--certs", str(home)]
+    commands = (["context", "remove", "staging"], [*add, "lab"], [*add, "test"])
+    assert [CliRunner().invoke(main, one).stderr for one in commands] == [
+        "warning: commands now use the context prod instead of staging\n",
+        "warning: commands now use the context lab instead of prod\n",
+        "",
+    ]
+
+
 def test_a_choice_that_does_not_count_here_is_told(
     home: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -1,4 +1,8 @@
-"""A login that is too long is called so, and not damaged."""
+"""A registry's password is stored as it was meant, or refused."""
+
+import pytest
+
+from orb.images import Login
 
 
 def test_a_login_that_is_too_long_is_refused(orbctl, cluster):
@@ -6,5 +10,20 @@ def test_a_login_that_is_too_long_is_refused(orbctl, cluster):
     assert (result.exit_code, result.stderr.splitlines()[0], cluster.asked("SetSecret")) == (
         2,
         "error: the user name and the password are longer than 16 KiB",
+        [],
+    )
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_a_password_is_read_as_windows_saves_it(orbctl, cluster, encoding):
+    orbctl("registry", "login", "reg.example", "-u", "me", given="hüsh\r\n".encode(encoding))
+    assert [one.content for one in cluster.asked("SetSecret")] == [Login("me", "hüsh").content]
+
+
+def test_a_password_in_an_unknown_encoding_is_refused(orbctl, cluster):
+    result = orbctl("registry", "login", "reg.example", "-u", "me", given="hüsh".encode("latin-1"))
+    assert (result.exit_code, result.stderr.splitlines()[0], cluster.asked("SetSecret")) == (
+        2,
+        "error: the password is not UTF-8 text: nothing was stored",
         [],
     )

@@ -395,3 +395,12 @@ def test_so_it_does_for_a_variable_that_is_passed_on(folder: Path) -> None:
     )
     [service] = load([folder / "orb.yaml"], environment={"VIRTUAL_HOST": "b.example"}).app.services
     assert [one.host for one in service.ingress] == ["b.example"]
+
+
+def test_a_compose_file_that_the_new_one_hides_is_named(folder: Path) -> None:
+    (folder / "docker-compose.yml").write_text("services: {web: {image: web}}")
+    result = orbctl("--name", "shop", "--image", "nginx:1", "--port", "8080:80")
+    assert result.stderr.splitlines()[:2] == [
+        "warning: Orb and Compose now ignore docker-compose.yml",
+        "  → to deploy that file instead, delete compose.yaml",
+    ]

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from orb.manifest.diagnostics import Problems
+from orb.manifest.diagnostics import Problems, Severity
 from orb.manifest.dotenv import parse_dotenv, parse_raw
 
 OUTSIDE = {"HOME": "/root", "WINS": "outside"}
@@ -106,4 +106,12 @@ def test_a_zero_that_is_dropped_from_a_value_is_told_without_that_value() -> Non
             ".env:2:1: warning: this value has a `\\0` that begins no octal escape: the zero is "
             "dropped\n  Write `\\\\` for a backslash, or quote with '…'."
         )
+    ]
+
+
+def test_a_line_that_was_appended_in_another_encoding_is_reported() -> None:
+    problems, text = Problems(), ("A=1\n".encode("utf-16") + b"B=2\n").decode("utf-16")
+    assert parse_dotenv(text, ".env", OUTSIDE, problems) == {"A": "1"}
+    assert [one.message for one in problems.of(Severity.WARNING)] == [
+        "this line sets no variable; it may have another encoding than the first"
     ]

@@ -210,7 +210,7 @@ def _cannot_exchange(state: State, service: Service) -> bool:
 
 def _has_no_successor(state: State, service: Service) -> bool:
     """Whether an old task fits nowhere with the new version, or has been lost with its data."""
-    homes = (state.nodes.get(one.home or "") for one in state.replicas_in(service.key))
+    homes = (state.nodes.get(one.home) for one in state.replicas_in(service.key) if one.home)
     if service.is_stateful and any(one and one.status is NodeStatus.DOWN for one in homes):
         return True
     old = (task for task in _living(state, service) if task.revision != service.revision)
