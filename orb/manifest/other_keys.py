@@ -68,8 +68,15 @@ RESERVATIONS: Final[Table] = table(
 )
 DEVICE: Final[Table] = table(
     honoured("capabilities", "the first one is the kind of device: `gpu`"),
-    honoured("count", "the number of devices, or `all`"),
-    honoured("device_ids", "the devices by ID; as many are reserved"),
+    honoured(
+        "count",
+        "the number of devices, or `all`. Orb only counts them: as in Compose, each task on a node "
+        "gets the first ones, unless it has `device_ids`",
+    ),
+    honoured(
+        "device_ids",
+        "the devices by ID; as many are reserved, but two tasks with the same ID may share a node",
+    ),
     honoured("driver", "the engine's driver for the devices"),
     honoured("options", "options of the driver"),
 )
