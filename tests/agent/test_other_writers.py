@@ -10,7 +10,14 @@ import docker.errors
 import pytest
 
 from agent.runtime.base import RuntimeFailure
-from agent.runtime.containers.body import LABEL_CLUSTER, LABEL_OWNER, LABEL_TASK, Owner, own_volumes
+from agent.runtime.containers.body import (
+    LABEL_CLUSTER,
+    LABEL_OWNER,
+    LABEL_REPLICA,
+    LABEL_TASK,
+    Owner,
+    own_volumes,
+)
 from agent.runtime.containers.images import Images
 from agent.runtime.containers.other_writers import OtherWriters
 from orb.spec import Mount, MountKind, VolumeSpec
@@ -41,7 +48,10 @@ class Beside(Left):
         self.containers = [{**container, "Id": "1", "Image": "sha256:1", "ImageID": "sha256:1"}]
         self.answers = {
             "inspect_container": {**container, "Config": container, "Name": "/shop-db-1"},
-            "inspect_image": {"Config": IMAGE | {"Labels": container.get("LabelsOfImage")}},
+            "inspect_image": {
+                "Id": "sha256:2",
+                "Config": IMAGE | {"Labels": container.get("LabelsOfImage")},
+            },
             "inspect_volume": {"Driver": "local", "Mountpoint": "/x", "Options": options},
         }
 
@@ -251,6 +261,23 @@ def test_a_committed_copy_of_a_task_is_another_writer() -> None:
         "data; `docker stop shop-db-1 && docker rm shop-db-1` there ends it, the data stays"
     )
     assert not refused(BIND, Image="app:debug", Labels=labels)
+
+
+@pytest.mark.parametrize(
+    ("changes", "is_refused"),
+    [
+        ({"Image": "rescue", "Labels": {LABEL_REPLICA: "default/shop/web/2"}}, True),
+        (
+            {"Image": "rescue", "Labels": {LABEL_REPLICA: "default/shop/web/2"}, "Cmd": ["sh"]},
+            False,
+        ),
+        ({"Image": "rescue", "Labels": {LABEL_REPLICA: "default/shop/backup/1"}}, False),
+        ({"Image": "sha256:2"}, True),
+        ({"Image": "sha256:3"}, False),
+    ],
+)
+def test_the_program_of_a_task_is_known_under_another_name_of_its_image(changes, is_refused):
+    assert ("still writes to /srv/db" in refused(BIND, **changes)) is is_refused
 
 
 def test_a_volume_of_orb_does_not_hide_the_writer_of_a_bound_folder():

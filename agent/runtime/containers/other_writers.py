@@ -18,14 +18,14 @@ import docker.errors
 
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.anonymous_volumes import Container, nameless_data, with_names
-from agent.runtime.containers.body import LABEL_CLUSTER, Owner, own_volumes
+from agent.runtime.containers.body import LABEL_CLUSTER, LABEL_REPLICA, Owner, own_volumes
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.images import Images, OfImage
 from agent.runtime.containers.listed_states import MAY_RUN
 from agent.runtime.containers.mounts import OwnVolumes
 from agent.runtime.containers.postgres_folders import subpath_of
 from agent.runtime.containers.stopped_writers import StoppedWriters, will_start_again
-from agent.runtime.containers.tasks import has_labels_of_image
+from agent.runtime.containers.tasks import has_labels_of_image, read_replica
 from orb.ids import AppKey
 from orb.images import full_name
 from orb.lookups import Lookups
@@ -153,7 +153,7 @@ class OtherWriters:
         is_namesake = labels.get(_COMPOSE_SERVICE) == assignment.replica.service
         if is_namesake and labels.get(_COMPOSE_RUN) == "False":
             return True
-        if not is_namesake and full_name(config["Image"]) != full_name(ours.image):
+        if not is_namesake and not await self._has_its_image(other, assignment):
             return False
         image = await self._images.brings(other["Image"])
         theirs = _program(image, config.get("Entrypoint") or (), config.get("Cmd") or ())
@@ -163,6 +163,17 @@ class OtherWriters:
         is_copy = bool(words) and started[-len(words) :] == words
         is_tool = theirs in tools and not is_copy
         return not is_tool and theirs == _program(image, entrypoint, ours.command or ())
+
+    async def _has_its_image(self, other: Container, assignment: Assignment) -> bool:
+        """Whether an inspected container has the image of a task: by its name, by its ID, or as a
+        committed copy of a task of that service."""
+        config, ours = other["Config"], assignment.spec.container
+        copied = read_replica((config.get("Labels") or {}).get(LABEL_REPLICA, ""))
+        if copied is not None and copied.owner == assignment.replica.owner:
+            return True
+        if full_name(config["Image"]) == full_name(ours.image):
+            return True
+        return bool(other["Image"] == await self._images.identity(await self._images.name_of(ours)))
 
     async def _writes_to(self, theirs: Mapping[str, Any], mount: Mount, own: str | None) -> bool:
         """Whether a listed mount may change the data of *mount*. Compose has a volume with an
