@@ -58,6 +58,8 @@ _BROKEN: Final = (
 
 
 _STREAM_NAMES: Final = {0: "stdout", 1: "stdout", 2: "stderr"}
+_ENGINE_ERRORS: Final = 3
+"""The stream in which the engine says why it cannot go on."""
 _NOT_STARTED: Final = re.compile(
     r".*(?:unable to start container process|starting container process caused): (?P<why>.+?)"
     r"(?:: unknown)?",
@@ -323,6 +325,9 @@ async def frames(
         while multiplexed:
             head = await reader.readexactly(8)
             size = int.from_bytes(head[4:], "big")
+            if head[0] == _ENGINE_ERRORS and size <= FRAME_BYTES_MAX:
+                said = (await reader.readexactly(size)).decode(errors="replace").strip()
+                raise RuntimeFailure(f"the Docker Engine cannot send the output: {said}")
             if head[0] not in _STREAM_NAMES or size > FRAME_BYTES_MAX:
                 raise RuntimeFailure("the Docker Engine sent output that is not framed")
             yield _STREAM_NAMES[head[0]], await reader.readexactly(size)

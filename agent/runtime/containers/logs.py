@@ -11,6 +11,7 @@ import os
 import re
 from collections import deque
 from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Mapping, Sequence
+from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 import docker.errors
@@ -26,6 +27,7 @@ NO_FILES: Final = "the log driver {} keeps no files that can be searched"
 UNREADABLE: Final = (
     "the agent cannot read the engine's log files: it must run as root, and not in a container"
 )
+DELETED: Final = "the log file of a container was deleted; `orbctl restart` gives it a new one"
 INCOMPLETE: Final = (
     "the Docker Engine did not send the last lines; it has restarted, or its log file is damaged"
 )
@@ -93,6 +95,8 @@ async def files_of(
         driver, path = inspected["HostConfig"]["LogConfig"]["Type"], inspected["LogPath"]
         if driver != LOG_DRIVER:
             why[driver] = NO_FILES.format(driver)
+        elif not os.access(path, os.R_OK) and os.access(Path(path).parent, os.R_OK) and path:
+            why["deleted"] = DELETED
         elif not os.access(path, os.R_OK):
             why[""] = UNREADABLE
         else:
