@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from itertools import chain
 
 from controlplane.state import bound_paths, colocation, homes, last_uses
-from controlplane.state.former_folders import covered
+from controlplane.state.former_folders import contents_of, covered
 from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.left_data import folders_left, node_with_external, unnamed_left
 from controlplane.state.suitability import Suitability
@@ -138,7 +138,21 @@ def left_for(state: State, key: ReplicaKey) -> NodeName | None:
 def has_its_data(state: State, task: Task) -> bool:
     """Whether the task has data that its service uses now; an older one may have other or none."""
     service = state.services[task.replica.owner]
-    return homes.ties_to_node(state, task) and not homes.has_other_data(state, service, task)
+    if not homes.ties_to_node(state, task) or homes.has_other_data(state, service, task):
+        return False
+    return not _predates_data(state, task)
+
+
+def _predates_data(state: State, task: Task) -> bool:
+    """Whether only a newer image or mount has brought unnamed volumes. With any, an older task that
+    has served would have given its replica a home."""
+    service, replica = state.services[task.replica.owner], state.replicas.get(task.replica)
+    if task.revision == service.revision or task.served_since is None or service.kept:
+        return False
+    spec = state.spec_of(task)
+    if replica is None or replica.home is not None or spec.local_volumes:
+        return False
+    return contents_of(spec, state.rules) != contents_of(service.spec.task, state.rules)
 
 
 def shares_nothing_yet(state: State, task: Task) -> bool:
