@@ -10,7 +10,7 @@ from cli.formatting import listed
 from cli.kept_services import finished_services
 from cli.screen import note
 from orb.cluster import ServiceView
-from orb.data_folders import has_database, keeps_changes_in_memory
+from orb.data_folders import has_database
 from orb.errors import InvalidInput
 from orb.images import repository_of
 from orb.one_time_work import awaited, is_asked_for_health
@@ -20,6 +20,8 @@ from orb.volumes import DATABASE
 _SERVERS: Final = frozenset(
     {"keydb-server", "mariadbd", "mongod", "mysqld", "postgres", "redis-server", "valkey-server"}
 )
+_IN_SCRIPT: Final = re.compile(rf"\b({'|'.join(sorted(_SERVERS - {'postgres'}))})\b")
+"""A server that a shell starts. `postgres` is also the name of a user."""
 _SERVER_IMAGE: Final = re.compile(f"({DATABASE.pattern})(ql|db)?(-server)?")
 
 
@@ -29,12 +31,12 @@ def restarted_in(
     """The *named* services, and all others except one-time work. If nothing runs: the servers, and
     what has failed and may be a worker; without any of these, all except jobs. A service that has
     ended and shares the files of a database is chosen only if it is known to be their server."""
-    ended = finished_services(app, views.values())
-    work = awaited(app.services, Condition.COMPLETED)
-    failed = {name for name in ended if (one := views.get(name)) and one.desired > one.completed}
     services = [one for one in app.services if not one.is_job]
+    ended = _ended(app, views)
+    work = awaited(app.services, Condition.COMPLETED)
+    failed = {name for name in ended if (has := views.get(name)) and has.desired > has.completed}
     servers = {one.name for one in services if one.name not in work and _serves(app, views, one)}
-    sharers = {one.name for one in services if one.name in ended and _rivals(app, one)}
+    sharers = {one.name for one in services if one.name in ended and _shares_files(app, one)}
     names = {one.name for one in services} - (sharers - servers)
     chosen = names - {*ended, *work}
     if chosen or named:
@@ -42,19 +44,28 @@ def restarted_in(
     else:
         tools = {one.name for one in services if one.name in work or _database_files(one)}
         chosen = servers | ((failed & names) - (tools if servers else set()))
-    if not chosen:
-        _refuse_to_guess(app, [one for one in services if one.name in sharers - work])
+    unknown = (sharers - work) & (failed if chosen else ended)
+    for one in () if named else (one for one in services if one.name in unknown):
+        rivals = [each.name for each in (one, *_rivals(app, one))]
+        if _database_files(one) and rivals[1:] and {*servers, *chosen}.isdisjoint(rivals):
+            raise _no_known_server(app, sorted(rivals))
     return [one.name for one in app.services if one.name in (chosen or names)]
 
 
-def _refuse_to_guess(app: AppSpec, sharers: Collection[ServiceSpec]) -> None:
-    """Raises InvalidInput if there are *sharers* of database files, none known to be the server."""
-    if names := sorted({each.name for one in sharers for each in (one, *_rivals(app, one))}):
-        raise InvalidInput(
-            f"nothing was restarted: {listed(names)} have the files of one database, and the "
-            "manifest does not show which is its server",
-            remedy=f"name the server, as in `orbctl restart {app.name}.SERVICE`",
-        )
+def _ended(app: AppSpec, views: Mapping[str, ServiceView]) -> set[str]:
+    """The services that do not restart by themselves. Those with the files of another's database
+    also count if they have used up their attempts."""
+    failed = {name for name, view in views.items() if view.failed and not view.running}
+    sharers = (one.name for one in app.services if one.name in failed and _shares_files(app, one))
+    return {*finished_services(app, views.values()), *sharers}
+
+
+def _no_known_server(app: AppSpec, names: list[str]) -> InvalidInput:
+    return InvalidInput(
+        f"nothing was restarted: {listed(names)} have the files of one database, and the "
+        "manifest does not show which is its server",
+        remedy=f"name the server, as in `orbctl restart {app.name}.SERVICE`",
+    )
 
 
 def _serves(app: AppSpec, views: Mapping[str, ServiceView], service: ServiceSpec) -> bool:
@@ -66,8 +77,8 @@ def _serves(app: AppSpec, views: Mapping[str, ServiceView], service: ServiceSpec
     if rivals:
         return all(_signs(app, views, one) < own for one in rivals)
     is_needed = service.name in awaited(app.services, Condition.STARTED)
-    is_usual = _runs_image_as_built(service) or keeps_changes_in_memory(service.task)
-    return any(own) or is_needed or is_usual
+    has_completed = (view := views.get(service.name)) is not None and view.completed > 0
+    return any(own) or is_needed or (_runs_image_as_built(service) and not has_completed)
 
 
 def _signs(
@@ -75,12 +86,12 @@ def _signs(
 ) -> tuple[bool, ...]:
     """The signs that a service with the files of a database is its server, strongest first."""
     view, programs = views.get(service.name), _programs(service)
+    container = service.task.container
+    script = " ".join((*(container.entrypoint or ()), *(container.command or ())))
     is_known = any(word.rpartition("/")[2] in _SERVERS for word in programs)
-    return (
-        view is not None and view.running > 0,
-        _is_called(app, service),
-        is_known or (_runs_image_as_built(service) and _has_image_of_server(service)),
-    )
+    is_known = is_known or (bool(_IN_SCRIPT.search(script)) and not _rivals(app, service))
+    is_usual = _runs_image_as_built(service) and _has_image_of_server(app, service)
+    return view is not None and view.running > 0, _is_called(app, service), is_known or is_usual
 
 
 def _programs(service: ServiceSpec) -> list[str]:
@@ -94,10 +105,13 @@ def _runs_image_as_built(service: ServiceSpec) -> bool:
     return all(word.startswith("-") for word in _programs(service))
 
 
-def _has_image_of_server(service: ServiceSpec) -> bool:
-    """Whether its image is named only after a database, unlike `postgres-restore`."""
-    name = repository_of(service.task.container.image).rpartition("/")[2]
-    return bool(_SERVER_IMAGE.fullmatch(name))
+def _has_image_of_server(app: AppSpec, service: ServiceSpec) -> bool:
+    """Whether its image is named only after a database, unlike `postgres-restore`, or all its
+    rivals have that image too."""
+    image = service.task.container.image
+    if {one.task.container.image for one in _rivals(app, service)} == {image}:
+        return True
+    return bool(_SERVER_IMAGE.fullmatch(repository_of(image).rpartition("/")[2]))
 
 
 def _is_called(app: AppSpec, service: ServiceSpec) -> bool:
@@ -126,6 +140,18 @@ def _rivals(app: AppSpec, service: ServiceSpec) -> list[ServiceSpec]:
     ]
 
 
+def _shares_files(app: AppSpec, service: ServiceSpec) -> bool:
+    """Whether it has rivals, or writes the files of another service's database at any path."""
+    written = {(m.source, m.subpath) for m in service.task.container.mounts if not m.read_only}
+    work = awaited(app.services, Condition.COMPLETED)
+    others = (one for one in app.services if one is not service and not one.is_job)
+    theirs = (m for one in others if one.name not in work for m in _shared_mounts(one))
+    is_guest = not _database_files(service) and any(
+        (m.source, m.subpath) in written for m in theirs
+    )
+    return is_guest or bool(_rivals(app, service))
+
+
 def _shared_mounts(service: ServiceSpec) -> list[Mount]:
     """Its mounts of database files, except anonymous volumes, which no other service has."""
     files = _database_files(service) - {""}
@@ -144,8 +170,7 @@ def repeated_by_restart(
     def is_doubtful(service: ServiceSpec) -> bool:
         if not _database_files(service):
             return views[service.name].completed > 0
-        is_sure = any(_signs(app, views, service)) or keeps_changes_in_memory(service.task)
-        return not is_sure and bool(_programs(service))
+        return not any(_signs(app, views, service))
 
     ended = {*finished_services(app, views.values())}.intersection(views, restarted)
     unnamed = (one for one in app.services if one.name in ended and one.name not in named)

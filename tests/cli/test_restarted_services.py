@@ -21,6 +21,12 @@ SERVICES = {
     "loader": "{image: loader, restart: 'no', volumes: ['d:/var/lib/postgresql/data']}",
     "namesake": "{image: postgres-restore, restart: 'no', volumes: ['d:/var/lib/postgresql/data']}",
     "shelled": "{image: redis, restart: 'no', command: [sh, -c, redis-server], volumes: [/data]}",
+    "feeder": "{image: redis, restart: 'no', command: redis-cli --pipe, volumes: ['s:/data']}",
+    "importer": "{image: mongo-seed, restart: 'no', volumes: ['s:/data/db']}",
+    "unpack": "{image: busybox, restart: 'no', command: [tar], volumes: ['d:/volume']}",
+    "retried": "{image: busybox, restart: 'on-failure:1', command: [tar], volumes: ['d:/volume']}",
+    "built": "{image: own, restart: 'no', volumes: ['d:/var/lib/postgresql/data']}",
+    "refill": "{image: own, restart: 'no', command: [x], volumes: ['d:/var/lib/postgresql/data']}",
     "backup": "{image: walg, command: [cron], volumes: ['d:/var/lib/postgresql/data:ro']}",
     "dump": "{image: dump, restart: 'no', volumes: ['d:/var/lib/postgresql/data:ro']}",
     "lone": "{image: postgres, restart: 'no', volumes: [/var/lib/postgresql/data]}",
@@ -52,7 +58,9 @@ COUNTS = {
 def attempt(orbctl, cluster, home):
     def run(states, *named):
         listed = ", ".join(f"{name}: {SERVICES[name]}" for name in states)
-        app = loaded(home / "project", f"name: shop\nservices: {{{listed}}}\nvolumes: {{d: }}").app
+        app = loaded(
+            home / "project", f"name: shop\nservices: {{{listed}}}\nvolumes: {{d: , s: }}"
+        ).app
         views = (
             a_service_view(name, **{"desired": 1} | COUNTS[one]) for name, one in states.items()
         )
@@ -87,7 +95,6 @@ def restart(attempt, cluster):
             ["client", "db"],
         ),
         ({"db": "failed", "flags": "done"}, ["db"]),
-        ({"scripted": "failed", "loader": "failed", "client": "runs"}, ["client"]),
         ({"db": "failed", "backup": "runs", "seed": "done"}, ["backup", "db"]),
         ({"db": "runs", "dump": "failed"}, ["db"]),
         ({"lone": "failed", "cache": "runs", "seed": "done"}, ["cache", "lone"]),
@@ -100,7 +107,11 @@ def restart(attempt, cluster):
         ({"db": "failed", "loader": "done", "seed": "done"}, ["db"]),
         ({"db": "done", "namesake": "failed"}, ["db"]),
         ({"filled": "failed", "loader": "done", "web": "runs"}, ["filled", "web"]),
-        ({"scripted": "failed", "namesake": "failed", "worker": "failed"}, ["worker"]),
+        ({"shelled": "done", "feeder": "done", "importer": "done"}, ["shelled"]),
+        ({"db": "failed", "unpack": "failed"}, ["db"]),
+        ({"db": "runs", "retried": "failed"}, ["db"]),
+        ({"built": "failed", "refill": "done", "web": "runs"}, ["built", "web"]),
+        ({"loader": "done", "flags": "done", "web": "runs"}, ["web"]),
         ({"shelled": "failed", "web": "runs", "seed": "done"}, ["shelled", "web"]),
     ],
 )
@@ -115,6 +126,8 @@ def test_one_time_work_does_not_run_again_with_a_server(restart, states, restart
         ({"scripted": "failed", "loader": "done"}, "loader, scripted"),
         ({"scripted": "done", "namesake": "failed", "seed": "done"}, "namesake, scripted"),
         ({"db": "done", "tuned": "failed"}, "db, tuned"),
+        ({"scripted": "failed", "loader": "failed", "client": "runs"}, "loader, scripted"),
+        ({"scripted": "failed", "namesake": "done", "worker": "failed"}, "namesake, scripted"),
     ],
 )
 def test_nothing_starts_if_the_server_of_a_database_is_unknown(attempt, cluster, states, names):
