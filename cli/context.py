@@ -155,7 +155,7 @@ def _telling_switch() -> Iterator[None]:
 
 
 def _used_here() -> str:
-    with suppress(OrbError):
+    with suppress(OrbError, OSError):  # the folder may have been deleted
         return contexts.resolve(None, os.environ, Path.cwd()).name
     return ""
 

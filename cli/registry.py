@@ -54,10 +54,7 @@ def login(scope: Scope, *, host: str, username: str) -> None:
     environment = scope.environment
     content = Login(username, password).content
     if len(content) > LOGIN_CHARACTERS_MAX:
-        raise InvalidInput(
-            f"the user name and the password are longer than {LOGIN_CHARACTERS_MAX // 1024} KiB",
-            remedy="use a shorter token, or `docker login` on the nodes",
-        )
+        raise _too_long()
 
     async def work(client: Client) -> bool:
         return await client.set_secret(environment, name, content) is not None
@@ -109,7 +106,9 @@ def _name(host: str) -> str:
 
 def _password() -> str:
     """The password, also from a file with a byte order mark. Raises InvalidInput."""
-    content = _typed() if sys.stdin.isatty() else sys.stdin.buffer.read(PASSWORD_BYTES_MAX)
+    content = _typed() if sys.stdin.isatty() else sys.stdin.buffer.read(PASSWORD_BYTES_MAX + 1)
+    if len(content) > PASSWORD_BYTES_MAX:
+        raise _too_long()
     try:
         password = decoded(content).rstrip("\r\n")
     except UnicodeDecodeError:
@@ -130,3 +129,10 @@ def _typed() -> bytes:
             remedy="save it in a file, and pass that on standard input",
         )
     return line
+
+
+def _too_long() -> InvalidInput:
+    return InvalidInput(
+        f"the user name and the password are longer than {LOGIN_CHARACTERS_MAX // 1024} KiB",
+        remedy="use a shorter token, or `docker login` on the nodes",
+    )

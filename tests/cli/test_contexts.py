@@ -293,6 +293,16 @@ def test_a_switch_to_another_cluster_is_told(home: Path) -> None:
     ]
 
 
+def test_a_context_is_removed_in_a_deleted_folder(
+    home: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    save(a_context("prod"))
+    (home / "gone").mkdir()
+    monkeypatch.chdir(home / "gone")
+    (home / "gone").rmdir()
+    assert CliRunner().invoke(main, ["context", "remove", "prod"]).output == "prod is removed\n"
+
+
 def test_a_choice_that_does_not_count_here_is_told(
     home: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

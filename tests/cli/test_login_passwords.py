@@ -5,8 +5,9 @@ import pytest
 from orb.images import Login
 
 
-def test_a_login_that_is_too_long_is_refused(orbctl, cluster):
-    result = orbctl("registry", "login", "reg.example", "-u", "me", given="a" * 20_000)
+@pytest.mark.parametrize("given", [b"a" * 20_000, ("a" * 9_000).encode("utf-16")], ids=["8", "16"])
+def test_a_login_that_is_too_long_is_refused(orbctl, cluster, given):
+    result = orbctl("registry", "login", "reg.example", "-u", "me", given=given)
     assert (result.exit_code, result.stderr.splitlines()[0], cluster.asked("SetSecret")) == (
         2,
         "error: the user name and the password are longer than 16 KiB",
