@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from controlplane.state.tables import Release
 from orb.combined_specs import by_name, missing
-from orb.data_folders import database_volumes
+from orb.data_folders import database_volumes, storage_of
 from orb.spec import AppSpec, Mount, MountKind, ServiceSpec
 
 
@@ -24,9 +24,9 @@ def swaps(combined: AppSpec, own: AppSpec, names: Collection[str]) -> Iterator[S
     """The volumes of these services that are other ones in *combined* than in their *own* app."""
     after = by_name(combined.services)
     for service in (one for one in own.services if one.name in names and one.name in after):
-        gets = {(one.source, one.target): _data(one) for one in _volumes(after[service.name])}
+        gets = {(one.source, one.target): storage_of(one) for one in _volumes(after[service.name])}
         for mount in _volumes(service):
-            if gets.get((mount.source, mount.target), _data(mount)) != _data(mount):
+            if gets.get((mount.source, mount.target), storage_of(mount)) != storage_of(mount):
                 yield Swap(service, mount)
 
 
@@ -44,23 +44,25 @@ def of_undo(
     combined: AppSpec, now: AppSpec, targets: Mapping[str, Release]
 ) -> tuple[str | None, list[str]]:
     """Why services cannot return alone to their *targets*, or else warnings. A database needs its
-    own files, and no service may get a volume that it has never had. Others keep a shared one."""
+    own files, and no service may get the volume of one that has taken its key."""
     needed = {one.name for one in missing(combined.services, now.services)} - targets.keys()
     warnings: dict[str, None] = {}
     for name, then in targets.items():
         for service, mount in swaps(combined, then.spec, {name, *needed}):
-            key, is_database = mount.source, mount in database_volumes(service.task)
-            others = ", ".join(one for one in _users(combined, key) if one != service.name)
+            key, number = mount.source, then.number
+            others = [one for one in _users(combined, key) if one != service.name]
             what = (
-                f"{service.name} cannot get its volume of release {then.number}: "
-                f"the key {key} now stands for another one, that of {others}"
+                f"{service.name} cannot get its volume of release {number}: "
+                f"the key {key} now stands for another one, that of {', '.join(others)}"
             )
-            whole = f"undo the whole app with `orbctl undo {now.name} {then.number}`"
-            if service.name not in _users(now, key):
-                return f"{what}; {whole}, or apply a manifest with what you want", []
-            if is_database:
-                return f"{what}; name {others} too, or {whole}", []
-            warnings[f"warning: {what}; it keeps that, unless you name {others} too"] = None
+            shared = _users(then.spec, key)
+            names = dict.fromkeys((*targets, *others)) if {*others} <= {*shared} else ()
+            command = " ".join(("orbctl undo", now.name, *names, str(number)))
+            how = f"`{command}` returns {'them together' if names else 'the whole app'}"
+            has_passed = service.name not in _users(now, key) and {*others}.isdisjoint(shared)
+            if has_passed or mount in database_volumes(service.task):
+                return f"{what}; {how}, or apply a manifest with what you want", []
+            warnings[f"warning: {what}, so it gets that; {how}"] = None
     return None, list(warnings)
 
 
@@ -70,8 +72,3 @@ def _users(app: AppSpec, key: str) -> list[str]:
 
 def _volumes(service: ServiceSpec) -> list[Mount]:
     return [one for one in service.task.container.mounts if one.kind is MountKind.VOLUME]
-
-
-def _data(mount: Mount) -> tuple[str, str]:
-    """What tells two volumes with one key apart. Other options may only hold a new password."""
-    return mount.own_name, mount.volume.driver_opts.get("device", "") if mount.volume else ""

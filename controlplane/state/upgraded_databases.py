@@ -11,7 +11,7 @@ from controlplane.state import diffs
 from controlplane.state.tables import Release, State
 from orb.colocation import joined_by
 from orb.combined_specs import beside, limited
-from orb.data_folders import database_mounts, is_database_folder
+from orb.data_folders import database_mounts, is_database_folder, storage_of
 from orb.ids import AppKey, ServiceKey
 from orb.images import full_name
 from orb.spec import AppSpec, ServiceSpec, TaskSpec
@@ -77,8 +77,9 @@ def _data(state: State, app: AppKey, spec: ServiceSpec) -> set[tuple[str, ...]]:
     pgdata = container.environment.get("PGDATA", "")
     mounted = {one.target for one in container.mounts if one.source}
     unnamed = (one for one in (service.keeps if service else ()) if one not in mounted)
+    mounts = database_mounts(spec.task)
     return {
-        *((m.target, m.source, m.own_name, m.subpath, pgdata) for m in database_mounts(spec.task)),
+        *((m.target, m.source, m.subpath, pgdata, *storage_of(m)) for m in mounts),
         *((one, pgdata) for one in unnamed if is_database_folder(spec.task, one)),
     }
 

@@ -8,6 +8,7 @@ import pytest
 from controlplane.state.commands import Applied, Refused, RollBack, UndoRelease
 from controlplane.state.spared_databases import with_spared
 from controlplane.state.tables import State
+from controlplane.state.upgraded_databases import upgraded_since
 from orb.spec import Mount, MountKind, VolumeSpec
 from tests.factories import a_service_spec, a_task_spec, an_app_spec
 from tests.state.test_restored import declared, fail
@@ -51,16 +52,41 @@ def bound(device, options="bind"):
     return VolumeSpec(name="data", driver_opts={"type": "none", "o": options, "device": device})
 
 
+MOVES = [
+    ("pg17", "pg18"),
+    (bound("/pg17"), bound("/pg18")),
+    (bound(":/pg", "addr=nas1"), bound(":/pg", "addr=nas2")),
+    (VolumeSpec(name="data", driver_opts={"o": "size=1g"}), VolumeSpec(name="data", driver="x")),
+]
+
+
+@pytest.mark.parametrize(("old", "new"), MOVES)
+def test_a_new_image_on_a_copy_is_no_upgrade_that_a_rollback_must_keep(old, new):
+    first = shop(old, "db backup")
+    found = [
+        upgraded_since(State(), SHOP, first, shop(one, "db backup", version=2))
+        for one in (old, new)
+    ]
+    assert found == [["db"], []]
+
+
+def test_a_removed_reader_returns_to_the_present_volume_of_its_database():
+    state = declared(shop("old", "db backup"), shop("new", "db"), last=S.DONE)
+    assert isinstance(undo(state, "backup", to=1), Applied)
+    assert current(state).spec == shop("new", "db backup")
+
+
 @pytest.mark.parametrize("version", [1, 2])
-@pytest.mark.parametrize(("old", "new"), [("pg17", "pg18"), (bound("/pg17"), bound("/pg18"))])
+@pytest.mark.parametrize(("old", "new"), MOVES)
 def test_a_database_does_not_return_without_its_volume(old, new, version):
     first = shop(old, "db backup")
     state = declared(first, shop(new, "db backup", version=version), last=S.DONE)
     assert undo(state, "db") == Refused(
         "db cannot get its volume of release 1: the key data now stands for another one, that of "
-        "backup; name backup too, or undo the whole app with `orbctl undo shop 1`"
+        "backup; `orbctl undo shop db backup 1` returns them together, or apply a manifest with "
+        "what you want"
     )
-    assert isinstance(undo(state, "db", "backup"), Applied)
+    assert isinstance(undo(state, "db", "backup", to=1), Applied)
     assert current(state).spec == first
 
 
@@ -77,7 +103,7 @@ def test_another_service_keeps_a_shared_volume_with_a_warning():
     state = declared(shop("old", "web backup"), shop("new", "web backup", version=2), last=S.DONE)
     assert (
         "warning: web cannot get its volume of release 1: the key data now stands for another one, "
-        "that of backup; it keeps that, unless you name backup too"
+        "that of backup, so it gets that; `orbctl undo shop web backup 1` returns them together"
     ) in undo(state, "web").details
     assert current(state).spec == shop("new", "web backup")
 
@@ -86,7 +112,7 @@ def test_a_service_does_not_get_the_volume_that_has_its_former_key():
     state = declared(shop("site", "web"), shop("pg", "db", "web"), last=S.DONE)
     assert undo(state, "web") == Refused(
         "web cannot get its volume of release 1: the key data now stands for another one, that of "
-        "db; undo the whole app with `orbctl undo shop 1`, or apply a manifest with what you want"
+        "db; `orbctl undo shop 1` returns the whole app, or apply a manifest with what you want"
     )
 
 
@@ -104,7 +130,7 @@ def test_a_database_is_not_spared_if_it_would_get_another_volume():
     assert with_spared(now, shop("", "", "web"), command) is not None
 
 
-def test_a_service_only_gets_volumes_that_it_was_declared_with():
+def test_a_service_gets_no_undeclared_volume_without_a_warning():
     for seed in range(150):
         chance, state, known = Random(seed), State(), set()
         for _ in range(6):
@@ -115,7 +141,9 @@ def test_a_service_only_gets_volumes_that_it_was_declared_with():
             known |= volumes(spec).items()
             name = chance.choice(spec.services).name
             if chance.random() < 0.5:
-                undo(state, name, to=chance.choice([None, 1]))
+                answer = undo(state, name, to=chance.choice([None, 1]))
+                if isinstance(answer, Applied) and "so it gets that" in " ".join(answer.details):
+                    known.add((name, volumes(current(state).spec)[name]))
             elif chance.random() < 0.5:
                 fail(state, name)
             assert volumes(current(state).spec).items() <= known, seed
