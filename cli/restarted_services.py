@@ -192,3 +192,23 @@ def note_left_out(app: AppSpec, restarted: Collection[str], retried: Collection[
         note(f"{left[0]} runs once and is not started again; name it to run it again")
     elif left:
         note(f"{', '.join(left)} run once and are not started again; name them to run them again")
+
+
+def waiting_for_failed(
+    app: AppSpec, views: Mapping[str, ServiceView], started: Collection[str]
+) -> str:
+    """A message if one of the *started* services would wait for a failed one; else empty."""
+    for service in (one for one in app.services if one.name in started):
+        for name in (one.service for one in service.depends_on if one.required):
+            view = views.get(name)
+            if (
+                name not in started
+                and view
+                and view.failed
+                and not (view.running or view.completed)
+            ):
+                return (
+                    f"{service.name} does not start again while {name} has failed; remove it from "
+                    f"`depends_on` and apply, or name {name} too if it may run again"
+                )
+    return ""

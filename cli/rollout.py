@@ -8,12 +8,18 @@ from cli.apply import release_option, report_and_wait, wait_for_release
 from cli.apply_release import wait_for_paused_release
 from cli.columns import view_table
 from cli.completion import complete_name
+from cli.finished_tools import followers
 from cli.formatting import coloured, local_time, now, plain
 from cli.naming import COUNT_MAX, find_app, of_container_name, split_release
 from cli.older_servers import failed_replica
 from cli.output import document_option, listing, print_document, print_views, single
 from cli.queries import KEPT_MAX, AppliedRelease, Query
-from cli.restarted_services import note_left_out, repeated_by_restart, restarted_in
+from cli.restarted_services import (
+    note_left_out,
+    repeated_by_restart,
+    restarted_in,
+    waiting_for_failed,
+)
 from cli.rollbacks import warn_of_rollback
 from cli.safe_output import outlast_readers
 from cli.scope import Scope, timeout_option, with_scope, yes_option
@@ -254,6 +260,8 @@ async def _without_one_time_work(
     has_failed = any(one.current and one.status != "done" for one in found.releases)
     if restarted:
         retried = [name for name, view in views.items() if has_failed and view.failed]
+        started = {*restarted, *retried, *followers(found.spec.services, restarted)}
+        ask_or_warn_of(waiting_for_failed(found.spec, views, started), yes=yes)
         note_left_out(found.spec, restarted, retried)
     is_usual = restarted == [one.name for one in found.spec.services if not one.is_job]
     return () if is_usual else tuple(restarted)

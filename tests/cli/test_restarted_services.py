@@ -27,6 +27,8 @@ SERVICES = {
     "retried": "{image: busybox, restart: 'on-failure:1', command: [tar], volumes: ['d:/volume']}",
     "built": "{image: own, restart: 'no', volumes: ['d:/var/lib/postgresql/data']}",
     "refill": "{image: own, restart: 'no', command: [x], volumes: ['d:/var/lib/postgresql/data']}",
+    "after": "{image: postgres, restart: 'no', depends_on: [unpack], "
+    "volumes: ['d:/var/lib/postgresql/data']}",
     "backup": "{image: walg, command: [cron], volumes: ['d:/var/lib/postgresql/data:ro']}",
     "dump": "{image: dump, restart: 'no', volumes: ['d:/var/lib/postgresql/data:ro']}",
     "lone": "{image: postgres, restart: 'no', volumes: [/var/lib/postgresql/data]}",
@@ -90,10 +92,6 @@ def restart(attempt, cluster):
         ({"db": "done", "api": "failed", "seed": "done"}, ["api", "db"]),
         ({"db": "done", "worker": "failed", "seed": "done"}, ["db", "worker"]),
         ({"tuned": "done", "api": "failed", "restore": "done"}, ["api", "tuned"]),
-        (
-            {"db": "runs", "flags": "failed", "scripted": "failed", "client": "runs"},
-            ["client", "db"],
-        ),
         ({"db": "failed", "flags": "done"}, ["db"]),
         ({"db": "failed", "backup": "runs", "seed": "done"}, ["backup", "db"]),
         ({"db": "runs", "dump": "failed"}, ["db"]),
@@ -139,6 +137,20 @@ def test_nothing_starts_if_the_server_of_a_database_is_unknown(attempt, cluster,
 def test_a_named_server_starts_without_its_restore(restart):
     states = {"scripted": "failed", "loader": "failed"}
     assert restart(states, "scripted")[0] == ["scripted"]
+
+
+def test_a_second_server_does_not_start_although_a_client_waits_for_it(restart):
+    asked, said = restart({"db": "runs", "flags": "failed", "scripted": "failed", "client": "runs"})
+    assert (asked, "client does not start again while" in said) == (["client", "db"], True)
+
+
+def test_a_wait_for_a_failed_restore_is_explained(restart):
+    asked, said = restart({"after": "failed", "unpack": "failed"})
+    assert asked == ["after"]
+    assert said.splitlines()[0] == (
+        "warning: after does not start again while unpack has failed; remove it from "
+        "`depends_on` and apply, or name unpack too if it may run again"
+    )
 
 
 def test_a_job_runs_if_it_is_named_beside_its_app(restart):
