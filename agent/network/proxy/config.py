@@ -38,6 +38,9 @@ has a buffer only while data is in transfer."""
 UPLOAD_BYTES: Final = 1024 * 1024
 """How much of an upload over HTTP/2 may be under way. HAProxy's default of 64 KB makes uploads from
 distant clients slow: 10 MB took 25 s at a round trip of 100 ms."""
+CALLS_MAX: Final = 1_000
+"""Open calls on one connection; further ones wait. A gRPC channel has only one connection, and
+HAProxy's default is 100."""
 HEADERS_MAX: Final = 1_000
 """The most headers of a request or answer."""
 REQUESTS: Final = "requests"
@@ -187,6 +190,8 @@ def _global(setting: Setting, layout: Layout) -> Iterator[str]:
     yield "    spread-checks 20"
     yield f"    tune.bufsize {BUFFER_BYTES}"
     yield f"    tune.h2.initial-window-size {UPLOAD_BYTES}"
+    if any(backend.has_calls for backend in layout.backends.values()):
+        yield f"    tune.h2.max-concurrent-streams {CALLS_MAX}"
     yield f"    tune.http.maxhdr {HEADERS_MAX}"
     # nginx passes requests on as HTTP/1.0. A DELETE or GET with a body would get status 413.
     yield "    h1-accept-payload-with-any-method"
