@@ -11,8 +11,9 @@ from typing import Final
 import grpc
 
 from controlplane.announcements import tell_status, warn_of_loopback
-from controlplane.api.changes import Changes, LeaderProposer
+from controlplane.api.changes import Changes
 from controlplane.api.history import Copies
+from controlplane.api.leader_proposer import LeaderProposer
 from controlplane.api.reading import Parts, Reading
 from controlplane.api.servers import Servers, client_addresses, heir_of
 from controlplane.api.service import Control

@@ -17,6 +17,7 @@ from controlplane.api.former_secrets import still_restored, warnings_of_waiting_
 from controlplane.api.given_up_data import given_up, warnings_of_return
 from controlplane.api.kept_settings import with_kept_settings
 from controlplane.api.label_effects import effects_of_labels
+from controlplane.api.leader_proposer import Propose
 from controlplane.api.look import Look
 from controlplane.api.majorities import risks_of_change, warnings_of
 from controlplane.api.node_requests import labels_command, remove_command, rename_command
@@ -31,7 +32,6 @@ from controlplane.api.outside_volumes import (
     notes_on_outside_volumes,
     rehearsed_in_time,
 )
-from controlplane.api.reading import only_at_the_leader
 from controlplane.api.renamed_nodes import warnings_of_name
 from controlplane.api.replaced_data import notes_on_replaced_data
 from controlplane.api.requests import (
@@ -46,16 +46,15 @@ from controlplane.api.requests import (
 )
 from controlplane.api.retries import Numbered, Warnings, check_numbered, first_answer, is_stored
 from controlplane.api.setup_steps import warnings_of_early_steps
+from controlplane.api.shared_storage import Turns
 from controlplane.api.sidecar_folders import may_leave_folders, notes_on_sidecar_folders
 from controlplane.api.spec_notes import notes_on_spec
 from controlplane.api.unchecked_ports import notes_on_unchecked_ports
 from controlplane.api.unsaved_data import warnings_of_unsaved, with_unsaved_data
 from controlplane.dispatcher.images import Images
 from controlplane.proposer import done
-from controlplane.raft.log import Log
 from controlplane.rehearse.play import fork
 from controlplane.state.commands import (
-    Answer,
     Applied,
     Command,
     DeleteApp,
@@ -94,33 +93,6 @@ _SECONDS: Final = telemetry.Histogram(
 )
 
 
-class Propose(Protocol):
-    """Proposes commands to the log."""
-
-    async def propose(
-        self, command: Command, *, author: str, trace: str = "", client: str = "", sequence: int = 0
-    ) -> Answer:
-        """Propose a command and return its result."""
-        ...
-
-
-class LeaderProposer:
-    """Proposes commands if this server leads; else names the leader, or why there is none."""
-
-    def __init__(self, proposer: Propose, agreement: Log) -> None:
-        self._proposer = proposer
-        self._agreement = agreement
-
-    async def propose(
-        self, command: Command, *, author: str, trace: str = "", client: str = "", sequence: int = 0
-    ) -> Answer:
-        """Propose a command. Raises NotLeader, NoQuorum, or what the log raises."""
-        with only_at_the_leader(self._agreement):
-            return await self._proposer.propose(
-                command, author=author, trace=trace, client=client, sequence=sequence
-            )
-
-
 class Looks(Protocol):
     """Provides a state that contains all acknowledged changes."""
 
@@ -141,26 +113,29 @@ class Changes:
         self._images = images
         self._secrets = WeakValueDictionary[tuple[str, str], asyncio.Lock]()
         self._warnings = Warnings()
+        self._turns = Turns()
 
     async def apply(self, request: pb.ApplyRequest, author: str, trace: str) -> pb.ApplyReply:
         """Create or update an app to match the spec."""
         command = apply_command(request)
-        look = await self._reading.look(stale=False)
-        state, app = look.state, app_named(command)
-        if first := first_answer(state, request):
-            return _reply(app.app, first, self._warnings.of(request))
-        command = with_kept_settings(state, command, request)
-        await check_declared(state, command, request)
-        notes = notes_on_same_project(state, app, request)
-        notes += notes_on_spec(state, app, command.spec)
-        notes += notes_on_replaced_data(state, app, command.spec)
-        notes += notes_on_unchecked_ports(state, app, command.spec)
-        may_warn = meets_outside_data(state, app, command.spec)
-        before = fork(state) if may_warn or may_leave_folders(state, app, command.spec) else None
-        if request.origin and state.rules >= ORIGINS_RULES:
-            command = replace(command, origin=request.origin)
-        self._warnings.add(request, notes)  # the caller may give up while the release is made
-        reply = await self._released(state, app, command, request, author, trace)
+        async with self._turns.of(command.spec):
+            look = await self._reading.look(stale=False)
+            state, app = look.state, app_named(command)
+            if first := first_answer(state, request):
+                return _reply(app.app, first, self._warnings.of(request))
+            command = with_kept_settings(state, command, request)
+            await check_declared(state, command, request)
+            notes = notes_on_same_project(state, app, request)
+            notes += notes_on_spec(state, app, command.spec)
+            notes += notes_on_replaced_data(state, app, command.spec)
+            notes += notes_on_unchecked_ports(state, app, command.spec)
+            may_warn = meets_outside_data(state, app, command.spec)
+            may_warn = may_warn or may_leave_folders(state, app, command.spec)
+            before = fork(state) if may_warn else None
+            if request.origin and state.rules >= ORIGINS_RULES:
+                command = replace(command, origin=request.origin)
+            self._warnings.add(request, notes)  # the caller may give up while the release is made
+            reply = await self._released(state, app, command, request, author, trace)
         if reply.changed:
             notes += notes_on_other_names(state, app)
             self._warnings.add(request, notes)

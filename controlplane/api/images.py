@@ -38,6 +38,9 @@ SEEDS: Final = 2
 """Nodes that receive an image before a release needs it; other nodes copy it from them."""
 COPIES_WITHIN_S: Final = 1.0
 """How long a drain waits for nodes to report their images, in seconds; later answers are lost."""
+AGENTS_WITHIN_S: Final = 10.0
+"""How long a search waits for agents to connect, in seconds; it then asks the others."""
+LOOK_EVERY_S: Final = 0.2
 START_WITHIN_S: Final = 10.0
 NAME_CHARACTERS_MAX: Final = 512
 LAYERS_MAX: Final = 1_000
@@ -51,11 +54,27 @@ async def find_images(
         raise InvalidInput(f"more than {QUESTIONS_MAX} images at once")
     look = await reading.look(stale=False)
     images = parts.dispatcher.images
+    await _await_agents(images, look.state)
     nodes = _nodes(images)
     environment = request.environment or DEFAULT_ENVIRONMENT
     finder = _Finder(images, nodes, look.state, environment)
     answers = await asyncio.gather(*map(finder.answer, request.questions))
     return pb.FindImagesReply(answers=answers)
+
+
+async def _await_agents(images: Images, state: State) -> None:
+    """Wait for the nodes that count as ready but are not connected, as after an election. Otherwise
+    an older build on the first node would be taken for the only image of its name."""
+
+    def is_one_missing() -> bool:
+        there = {*images.nodes()}
+        ready = (one for one in state.nodes.values() if one.status is NodeStatus.READY)
+        return any(one.facts.runtime == "docker" and one.name not in there for one in ready)
+
+    for _ in range(round(AGENTS_WITHIN_S / LOOK_EVERY_S)):
+        if not is_one_missing():
+            return
+        await asyncio.sleep(LOOK_EVERY_S)
 
 
 async def find_copies(images: Images, look: Look, name: NodeName) -> None:

@@ -42,6 +42,8 @@ class Endpoint:
         self._kept: dict[str, tuple[float, Answer | None]] = {}
         """Cached large answers, with the time until which they are valid."""
         self._making = asyncio.Lock()
+        self._found_at_start = parts.agreement.status().last[1]
+        """The last entry of the log at the start."""
         self._paths: Mapping[str, Callable[[Request], Awaitable[Answer]]] = {
             "/metrics": self._metrics,
             "/sd": self._servers,
@@ -100,6 +102,12 @@ class Endpoint:
         return Answer(body=found.encode(), type=JSON)
 
     async def _tasks(self, _: Request) -> Answer:
+        """Prometheus keeps its targets after an error, but would accept those of a snapshot."""
+        status = self._parts.agreement.status()
+        if status.applied < min(self._found_at_start, status.last[1]):
+            return refusal(
+                HTTPStatus.SERVICE_UNAVAILABLE, "this server has not applied its log yet"
+            )
         return await self._kept_for_a_while(
             "tasks", lambda: packed(discovery.tasks(self._parts.state), JSON)
         )

@@ -29,11 +29,12 @@ class Agents:
     def __init__(self, state: State, holder: str = "") -> None:
         self.asked: list[NodeName] = []
         self.questions = Questions(self.tell)
+        self.away: set[str] = set()
         self._state = state
         self._holder = holder or min(state.nodes)
 
     def nodes(self) -> list[NodeName]:
-        return sorted(self._state.nodes)
+        return sorted(self._state.nodes.keys() - self.away)
 
     def tell(self, node: NodeName, message: agent_pb2.ServerMessage) -> None:
         self.asked.append(node)
@@ -60,6 +61,22 @@ def test_an_app_of_many_images_finds_all_of_them_in_a_large_cluster() -> None:
         return await find_images(agents.parts, cast("Any", agents), request)
 
     assert [answer.pin for answer in run(story()).answers] == [PIN] * 40
+
+
+@pytest.mark.parametrize(("away_s", "pin"), [(2, PIN), (3_600, "")])
+def test_a_search_waits_a_while_for_an_agent_that_connects_again(away_s: int, pin: str) -> None:
+    async def story() -> pb.FindImagesReply:
+        nodes = (
+            replace(one, facts=replace(one.facts, runtime="docker"))
+            for one in (a_node("n1"), a_node("n2"))
+        )
+        agents, loop = Agents(a_state_with(*nodes), holder="n2"), asyncio.get_running_loop()
+        agents.away = {"n2"}
+        loop.call_later(away_s, agents.away.clear)
+        request = pb.FindImagesRequest(questions=[pb.ImageQuestion(image="a", pull_policy="never")])
+        return await find_images(agents.parts, cast("Any", agents), request)
+
+    assert [answer.pin for answer in run(story()).answers] == [pin]
 
 
 def test_an_image_that_only_the_last_of_many_nodes_has_is_found() -> None:

@@ -1,5 +1,6 @@
 """One manifest in two environments must not reach the data or the requests of the other."""
 
+import asyncio
 from contextlib import nullcontext
 from dataclasses import replace
 
@@ -7,9 +8,11 @@ import grpc
 import pytest
 import yaml
 
+from controlplane.api.changes import Changes
 from controlplane.api.overlaps.judge import check_overlaps
 from controlplane.state.commands import ApplyApp
 from orb import manifest
+from orb.clock import SystemClock
 from orb.container import Networking, NetworkSpec
 from orb.errors import Conflict
 from orb.lifecycle import ReleaseStatus
@@ -17,9 +20,12 @@ from orb.spec import Dependency, VolumeSpec
 from orb.v1 import control_pb2 as pb
 from orb.v1 import types_pb2
 from tests.api.test_data_at_zero import NAMED, SHOP, STAGING, after, db
+from tests.api.test_majorities import Server
 from tests.api.test_service import apply_request, told
 from tests.factories import a_service_spec, an_app_spec
+from tests.reconcilers.test_joiners import Real
 from tests.serving import serve
+from tests.virtual_time import run
 
 APPLIED, WARNED, REFUSED = "applied", "warned", "refused"
 NFS = {"type": "nfs", "o": "addr=files.test,rw", "device": ":/shop"}
@@ -72,6 +78,22 @@ def in_staging(folder, prod, staging):
 def with_volume(volume, image="redis", mount="data:/data", **more):
     db = {"image": image, "volumes": [mount], **more}
     return {"services": {"db": db}, "volumes": {"data": volume}}
+
+
+def test_of_two_simultaneous_releases_only_one_gets_the_volume(tmp_path):
+    class SlowDisk(Server):
+        async def propose(self, command, **options):
+            await asyncio.sleep(1)
+            return await super().propose(command, **options)
+
+    async def story():
+        server = SlowDisk(Real())
+        changes = Changes(server, server, SystemClock())
+        sent = [request_for(tmp_path, one, with_volume(EXTERNAL)) for one in ("prod", "staging")]
+        calls = (changes.apply(one, "ann", "") for one in sent)
+        return await asyncio.gather(*calls, return_exceptions=True)
+
+    assert [type(one) for one in run(story())] == [pb.ApplyReply, Conflict]
 
 
 def test_a_database_does_not_start_on_the_external_volume_of_another_environment(tmp_path):

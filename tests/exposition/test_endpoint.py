@@ -4,6 +4,7 @@ import json
 import socket
 from dataclasses import replace
 from pathlib import Path
+from typing import Any, cast
 
 import pytest
 
@@ -20,7 +21,7 @@ from orb.work import BoundPort
 from tests.api.test_service import apply_request
 from tests.exposition.test_web import ask, head
 from tests.factories import a_service, a_service_spec, a_state_with, a_task
-from tests.serving import Agent, Serving, serve, serving, until
+from tests.serving import Agent, Serving, accepted, serve, serving, until
 
 
 async def address_of(served: Serving) -> Address:
@@ -104,6 +105,20 @@ def test_health_and_discovery(tmp_path: Path) -> None:
     ]
     target = {"targets": [f"127.0.0.1:{port}"], "labels": {"server": "s1"}}
     assert (sd[0], json.loads(sd[1])) == (200, [target])
+
+
+def test_a_server_lists_no_tasks_before_it_has_applied_its_log(tmp_path: Path) -> None:
+    async def first(served: Serving) -> None:
+        await accepted(served.control().Apply, apply_request())
+
+    async def second(served: Serving) -> list[int]:
+        endpoint, request = served.server._endpoint, cast("Any", None)
+        early = await endpoint._tasks(request)  # the server has had no turn yet
+        await until(lambda: served.server._leader.leads)
+        return [early.status, (await endpoint._tasks(request)).status]
+
+    serve(tmp_path, first, data=tmp_path / "data")
+    assert serve(tmp_path, second, data=tmp_path / "data") == [503, 200]
 
 
 async def test_several_servers_of_a_machine_find_each_other(tmp_path: Path) -> None:
