@@ -42,7 +42,22 @@ RENAMES = "tests/routing/test_renames.py"
 TOOLS = "tests/properties/test_tools_of_profiles.py"
 SERVED = "tests/reconcilers/test_served_versions.py"
 VOLUME_KEYS = "tests/api/test_random_volume_keys.py"
+SWAPS = "tests/state/test_random_undos.py"
 BUGS = (
+    Bug(
+        "undo-onto-other-volume",
+        "controlplane/state/rollouts.py",
+        "refused := refused or is_swapped",
+        "refused",
+        SWAPS,
+    ),
+    Bug(
+        "rollback-onto-other-volume",
+        "controlplane/state/rollouts.py",
+        "is_enough and not swapped_volumes.moves_staying(part, now.spec, spec)",
+        "is_enough",
+        SWAPS,
+    ),
     Bug(
         "key-of-other-data",
         "controlplane/api/renamed_volumes.py",

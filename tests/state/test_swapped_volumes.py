@@ -1,7 +1,6 @@
 """A key of a volume can stand for other data in another release. No service gets that unnoticed."""
 
 from dataclasses import replace
-from random import Random
 
 import pytest
 
@@ -12,7 +11,7 @@ from controlplane.state.upgraded_databases import upgraded_since
 from orb.spec import Mount, MountKind, VolumeSpec
 from tests.factories import a_service_spec, a_task_spec, an_app_spec
 from tests.state.test_restored import declared, fail
-from tests.state.test_rollouts import SHOP, S, current, declare, do
+from tests.state.test_rollouts import SHOP, S, current, do
 
 TARGETS = {"db": "/var/lib/postgresql/data"}
 IMAGES = {"db": "postgres"}
@@ -128,22 +127,3 @@ def test_a_database_is_not_spared_if_it_would_get_another_volume():
     now, back = shop("pg", "db", "web", version=2), shop("site", "web")
     assert with_spared(now, back, command) is None
     assert with_spared(now, shop("", "", "web"), command) is not None
-
-
-def test_a_service_gets_no_undeclared_volume_without_a_warning():
-    for seed in range(150):
-        chance, state, known = Random(seed), State(), set()
-        for _ in range(6):
-            users = " ".join(chance.sample(["db", "web", "backup"], chance.randint(0, 2)))
-            others = " ".join(one for one in ("web", "api") if one not in users)
-            spec = shop(chance.choice("ab"), users, others, version=chance.randint(1, 2))
-            declare(state, spec, status=chance.choice([S.DONE, S.ROLLING]))
-            known |= volumes(spec).items()
-            name = chance.choice(spec.services).name
-            if chance.random() < 0.5:
-                answer = undo(state, name, to=chance.choice([None, 1]))
-                if isinstance(answer, Applied) and "so it gets that" in " ".join(answer.details):
-                    known.add((name, volumes(current(state).spec)[name]))
-            elif chance.random() < 0.5:
-                fail(state, name)
-            assert volumes(current(state).spec).items() <= known, seed
