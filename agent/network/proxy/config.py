@@ -191,7 +191,9 @@ def _global(setting: Setting, layout: Layout) -> Iterator[str]:
     yield f"    tune.bufsize {BUFFER_BYTES}"
     yield f"    tune.h2.initial-window-size {UPLOAD_BYTES}"
     if any(backend.has_calls for backend in layout.backends.values()):
-        yield f"    tune.h2.max-concurrent-streams {CALLS_MAX}"
+        # Older versions have one limit for both sides, and would exceed that of a replica.
+        streams = f"    tune.h2.fe.max-concurrent-streams {CALLS_MAX}"
+        yield from (".if version_atleast(2.8)", streams, ".endif")
     yield f"    tune.http.maxhdr {HEADERS_MAX}"
     # nginx passes requests on as HTTP/1.0. A DELETE or GET with a body would get status 413.
     yield "    h1-accept-payload-with-any-method"

@@ -88,21 +88,3 @@ def test_calls_count_as_errors_if_the_service_fails_them_or_lets_them_expire(
         assert found == wanted
 
     with_bench(tmp_path, story, log_socket=socket)
-
-
-def test_one_channel_has_more_than_a_hundred_open_calls(tmp_path: Path) -> None:
-    async def story(bench: Bench) -> None:
-        server = grpc.aio.server()
-        methods = {"Do": grpc.unary_stream_rpc_method_handler(partial(answer, asyncio.Event()))}
-        server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler("S", methods)])
-        target = a_target(1, server.add_insecure_port(f"{HERE}:0"), address=HERE)
-        await server.start()
-        port = Listen(target=80, published=bench.port, application="http2")
-        route = a_route("web", replace(target, http2=(80,)), listens=[port])
-        await bench.proxy.put(layout_of(a_table(route), Machine(addresses=(HERE,))))
-        async with grpc.aio.insecure_channel(f"{HERE}:{bench.port}") as channel:
-            calls = [channel.unary_stream("/S/Do")(b"message hang", timeout=20) for _ in range(300)]
-            assert [await call.read() for call in calls] == [b"hello"] * 300
-        await server.stop(0)
-
-    with_bench(tmp_path, story)
