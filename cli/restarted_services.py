@@ -20,8 +20,10 @@ from orb.volumes import DATABASE
 _SERVERS: Final = frozenset(
     {"keydb-server", "mariadbd", "mongod", "mysqld", "postgres", "redis-server", "valkey-server"}
 )
-_IN_SCRIPT: Final = re.compile(rf"\b({'|'.join(sorted(_SERVERS - {'postgres'}))})\b")
-"""A server that a shell starts. `postgres` is also the name of a user."""
+_IN_SCRIPT: Final = re.compile(
+    rf"(sh -\w*c |[;&\n]|\bexec )\s*(\S*/)?({'|'.join(sorted(_SERVERS))})(\s|$)"
+)
+"""A server that a shell starts. Hosts, users and sockets have such names too."""
 _SERVER_IMAGE: Final = re.compile(f"({DATABASE.pattern})(ql|db)?(-server)?")
 
 
@@ -107,9 +109,10 @@ def _runs_image_as_built(service: ServiceSpec) -> bool:
 
 def _has_image_of_server(app: AppSpec, service: ServiceSpec) -> bool:
     """Whether its image is named only after a database, unlike `postgres-restore`, or all its
-    rivals have that image too."""
+    rivals have that image too and it has no command."""
     image = service.task.container.image
-    if {one.task.container.image for one in _rivals(app, service)} == {image}:
+    theirs = {one.task.container.image for one in _rivals(app, service)}
+    if theirs == {image} and not _programs(service):
         return True
     return bool(_SERVER_IMAGE.fullmatch(repository_of(image).rpartition("/")[2]))
 

@@ -29,6 +29,10 @@ SERVICES = {
     "refill": "{image: own, restart: 'no', command: [x], volumes: ['d:/var/lib/postgresql/data']}",
     "after": "{image: postgres, restart: 'no', depends_on: [unpack], "
     "volumes: ['d:/var/lib/postgresql/data']}",
+    "dumped": "{image: mongo, restart: 'no', command: mongorestore --host mongod, "
+    "volumes: ['s:/data/db']}",
+    "flagged": "{image: own, restart: 'no', command: [--restore], "
+    "volumes: ['d:/var/lib/postgresql/data']}",
     "backup": "{image: walg, command: [cron], volumes: ['d:/var/lib/postgresql/data:ro']}",
     "dump": "{image: dump, restart: 'no', volumes: ['d:/var/lib/postgresql/data:ro']}",
     "lone": "{image: postgres, restart: 'no', volumes: [/var/lib/postgresql/data]}",
@@ -107,6 +111,7 @@ def restart(attempt, cluster):
         ({"filled": "failed", "loader": "done", "web": "runs"}, ["filled", "web"]),
         ({"shelled": "done", "feeder": "done", "importer": "done"}, ["shelled"]),
         ({"db": "failed", "unpack": "failed"}, ["db"]),
+        ({"db": "runs", "dumped": "failed"}, ["db"]),
         ({"db": "runs", "retried": "failed"}, ["db"]),
         ({"built": "failed", "refill": "done", "web": "runs"}, ["built", "web"]),
         ({"loader": "done", "flags": "done", "web": "runs"}, ["web"]),
@@ -124,6 +129,7 @@ def test_one_time_work_does_not_run_again_with_a_server(restart, states, restart
         ({"scripted": "failed", "loader": "done"}, "loader, scripted"),
         ({"scripted": "done", "namesake": "failed", "seed": "done"}, "namesake, scripted"),
         ({"db": "done", "tuned": "failed"}, "db, tuned"),
+        ({"refill": "done", "flagged": "done"}, "flagged, refill"),
         ({"scripted": "failed", "loader": "failed", "client": "runs"}, "loader, scripted"),
         ({"scripted": "failed", "namesake": "done", "worker": "failed"}, "namesake, scripted"),
     ],
