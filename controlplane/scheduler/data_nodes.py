@@ -147,12 +147,13 @@ def _predates_data(state: State, task: Task) -> bool:
     """Whether only a newer image or mount has brought unnamed volumes. With any, an older task that
     has served would have given its replica a home."""
     service, replica = state.services[task.replica.owner], state.replicas.get(task.replica)
-    if task.revision == service.revision or task.served_since is None or service.kept:
+    if task.revision == service.revision or task.served_since is None:
         return False
     spec = state.spec_of(task)
     if replica is None or replica.home is not None or spec.local_volumes:
         return False
-    return contents_of(spec, state.rules) != contents_of(service.spec.task, state.rules)
+    contents = contents_of(spec, state.rules)
+    return contents not in {*service.kept, contents_of(service.spec.task, state.rules)}
 
 
 def shares_nothing_yet(state: State, task: Task) -> bool:
