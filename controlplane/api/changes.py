@@ -166,8 +166,9 @@ class Changes:
         if first := first_answer(state, request):
             return _reply(command.app.app, first, self._warnings.of(request))
         await check_former_images(state, self._images, command)
-        await checks.check_undo(state, command)
-        reply = await self._released(state, command.app, command, request, author, trace)
+        async with self._turns.lock:
+            await checks.check_undo(state, command)
+            reply = await self._released(state, command.app, command, request, author, trace)
         notes = notes_on_other_names(state, command.app) if reply.changed else ()
         self._warnings.add(request, notes)
         reply.changes.extend(notes)

@@ -13,11 +13,12 @@ class Turns:
     """The turns at one server. Only the leader proposes releases."""
 
     def __init__(self) -> None:
-        self._lock = asyncio.Lock()
+        self.lock = asyncio.Lock()
+        """Held while such a release, or any undo, is checked and proposed."""
 
     def of(self, spec: AppSpec) -> AbstractAsyncContextManager[object]:
         """The context in which to check and propose the app. Most apps wait for nobody."""
-        return self._lock if _may_share(spec) else nullcontext()
+        return self.lock if _may_share(spec) else nullcontext()
 
 
 def _may_share(spec: AppSpec) -> bool:

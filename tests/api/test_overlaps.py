@@ -80,12 +80,27 @@ def with_volume(volume, image="redis", mount="data:/data", **more):
     return {"services": {"db": db}, "volumes": {"data": volume}}
 
 
-def test_of_two_simultaneous_releases_only_one_gets_the_volume(tmp_path):
-    class SlowDisk(Server):
-        async def propose(self, command, **options):
-            await asyncio.sleep(1)
-            return await super().propose(command, **options)
+class SlowDisk(Server):
+    async def propose(self, command, **options):
+        await asyncio.sleep(1)
+        return await super().propose(command, **options)
 
+
+def test_an_undo_does_not_get_the_volume_of_a_simultaneous_release(tmp_path):
+    async def story():
+        server = SlowDisk(Real())
+        changes = Changes(server, server, SystemClock())
+        for volume in (EXTERNAL, {}):
+            await changes.apply(request_for(tmp_path, "prod", with_volume(volume)), "ann", "")
+            server.toy.run(100, step_ms=10_000)
+        staging = changes.apply(request_for(tmp_path, "staging", with_volume(EXTERNAL)), "ann", "")
+        undo = changes.undo(pb.UndoRequest(app={"environment": "prod", "app": "shop"}), "ann", "")
+        return await asyncio.gather(staging, undo, return_exceptions=True)
+
+    assert [type(one) for one in run(story())] == [pb.ApplyReply, Conflict]
+
+
+def test_of_two_simultaneous_releases_only_one_gets_the_volume(tmp_path):
     async def story():
         server = SlowDisk(Real())
         changes = Changes(server, server, SystemClock())
