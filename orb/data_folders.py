@@ -8,7 +8,7 @@ from typing import Final
 
 from orb.host_paths import is_a_file, is_everywhere
 from orb.images import repository_of
-from orb.spec import Mount, MountKind, ServiceSpec, TaskSpec, UpdateOrder, VolumeSpec
+from orb.spec import Mount, MountKind, ServiceSpec, TaskSpec, UpdateOrder
 from orb.volumes import DATABASE, binds_data, is_for_database, keeps_data
 
 _OF_PACKAGES: Final = ("/bitnami/", "/usr/share/", "/var/lib/", "/var/opt/")
@@ -96,18 +96,6 @@ def _storage(task: TaskSpec) -> set[str]:
         f"the {'folder' if one.kind is MountKind.BIND else 'volume'} {one.own_name or one.source}"
         for one in database_mounts(task)
     }
-
-
-def storage_of(mount: Mount) -> tuple[str, ...]:
-    """What tells two volumes with one key apart. Other options for a folder, disk or share may only
-    hold a new password."""
-    volume = mount.volume or VolumeSpec(name=mount.source)
-    driver = volume.driver or "local"
-    options = volume.driver_opts if driver == "local" else {}
-    if device := options.get("device", "").rstrip("/"):
-        servers = (one for one in options.get("o", "").split(",") if one.startswith("addr="))
-        return mount.own_name, driver, device, *servers
-    return mount.own_name, driver, *(f"{key}={value}" for key, value in sorted(options.items()))
 
 
 def is_database_folder(task: TaskSpec, target: str) -> bool:

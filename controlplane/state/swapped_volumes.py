@@ -9,8 +9,8 @@ from typing import NamedTuple
 
 from controlplane.state.tables import Release
 from orb.combined_specs import by_name, missing
-from orb.data_folders import database_volumes, storage_of
-from orb.spec import AppSpec, Mount, MountKind, ServiceSpec
+from orb.data_folders import database_volumes
+from orb.spec import AppSpec, Mount, MountKind, ServiceSpec, VolumeSpec
 
 
 class Swap(NamedTuple):
@@ -24,9 +24,9 @@ def swaps(combined: AppSpec, own: AppSpec, names: Collection[str]) -> Iterator[S
     """The volumes of these services that are other ones in *combined* than in their *own* app."""
     after = by_name(combined.services)
     for service in (one for one in own.services if one.name in names and one.name in after):
-        gets = {(one.source, one.target): storage_of(one) for one in _volumes(after[service.name])}
+        gets = {(one.source, one.target): one for one in _volumes(after[service.name])}
         for mount in _volumes(service):
-            if gets.get((mount.source, mount.target), storage_of(mount)) != storage_of(mount):
+            if _may_differ(mount, gets.get((mount.source, mount.target), mount)):
                 yield Swap(service, mount)
 
 
@@ -72,3 +72,24 @@ def _users(app: AppSpec, key: str) -> list[str]:
 
 def _volumes(service: ServiceSpec) -> list[Mount]:
     return [one for one in service.task.container.mounts if one.kind is MountKind.VOLUME]
+
+
+def _may_differ(one: Mount, other: Mount) -> bool:
+    """Whether two volumes with one key may have different data. One with a name and no further
+    settings is that which the engine has."""
+    if one.own_name != other.own_name:
+        return True
+    places = _place(one), _place(other)
+    return places[0] != places[1] and (not one.own_name or all(places))
+
+
+def _place(mount: Mount) -> tuple[str, ...]:
+    """The settings that say where the data is. Other options of a plugin, folder, disk or share may
+    only hold a new password."""
+    volume = mount.volume or VolumeSpec(name=mount.source)
+    if (driver := volume.driver.removesuffix(":latest")) not in {"", "local"}:
+        return (driver,)
+    if device := volume.driver_opts.get("device", "").rstrip("/"):
+        options = volume.driver_opts.get("o", "").split(",")
+        return device, *(one for one in options if one.startswith("addr="))
+    return tuple(f"{key}={value}" for key, value in sorted(volume.driver_opts.items()))

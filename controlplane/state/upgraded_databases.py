@@ -3,15 +3,15 @@
 A new version may convert its data as soon as it starts. The old image then refuses or damages it.
 """
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from dataclasses import replace
 from typing import Final
 
 from controlplane.state import diffs
 from controlplane.state.tables import Release, State
 from orb.colocation import joined_by
-from orb.combined_specs import beside, limited
-from orb.data_folders import database_mounts, is_database_folder, storage_of
+from orb.combined_specs import aligned, beside, by_name, limited
+from orb.data_folders import database_mounts, is_database_folder
 from orb.ids import AppKey, ServiceKey
 from orb.images import full_name
 from orb.spec import AppSpec, ServiceSpec, TaskSpec
@@ -47,8 +47,25 @@ def with_upgraded(now: AppSpec, back: AppSpec, names: Collection[str]) -> AppSpe
     if not staying:
         return back
     others = limited(back, [one for one in back.services if one.name not in staying])
-    spec = beside(others, now, [*staying.values()])
+    spec = beside(_with_volumes_of(staying.values(), now, others), now, [*staying.values()])
     return now if diffs.same(spec, now) else spec
+
+
+def _with_volumes_of(databases: Iterable[ServiceSpec], now: AppSpec, others: AppSpec) -> AppSpec:
+    """The *others*, with the volumes of these databases as they are declared *now*. A former
+    `device` may hold the untouched copy, which the new image would convert."""
+    keys = {mount.source for one in databases for mount in database_mounts(one.task)}
+    declared = tuple(one for one in now.volumes if one.name in keys)
+    kept = AppSpec(name=now.name, services=(), volumes=declared)
+    volumes, needed = (
+        by_name(kept.volumes),
+        {w.service for s in others.services for w in s.depends_on},
+    )
+    return replace(
+        others,
+        services=tuple(aligned(one, kept, needed) for one in others.services),
+        volumes=tuple(volumes.get(one.name, one) for one in others.volumes),
+    )
 
 
 def has_same_image(old: TaskSpec, new: TaskSpec) -> bool:
@@ -77,9 +94,8 @@ def _data(state: State, app: AppKey, spec: ServiceSpec) -> set[tuple[str, ...]]:
     pgdata = container.environment.get("PGDATA", "")
     mounted = {one.target for one in container.mounts if one.source}
     unnamed = (one for one in (service.keeps if service else ()) if one not in mounted)
-    mounts = database_mounts(spec.task)
     return {
-        *((m.target, m.source, m.subpath, pgdata, *storage_of(m)) for m in mounts),
+        *((m.target, m.source, m.own_name, m.subpath, pgdata) for m in database_mounts(spec.task)),
         *((one, pgdata) for one in unnamed if is_database_folder(spec.task, one)),
     }
 

@@ -7,7 +7,7 @@ import pytest
 from controlplane.state.commands import Applied, Refused, RollBack, UndoRelease
 from controlplane.state.spared_databases import with_spared
 from controlplane.state.tables import State
-from controlplane.state.upgraded_databases import upgraded_since
+from controlplane.state.upgraded_databases import upgraded_since, with_upgraded
 from orb.spec import Mount, MountKind, VolumeSpec
 from tests.factories import a_service_spec, a_task_spec, an_app_spec
 from tests.state.test_restored import declared, fail
@@ -59,14 +59,21 @@ MOVES = [
 ]
 
 
-@pytest.mark.parametrize(("old", "new"), MOVES)
-def test_a_new_image_on_a_copy_is_no_upgrade_that_a_rollback_must_keep(old, new):
-    first = shop(old, "db backup")
-    found = [
-        upgraded_since(State(), SHOP, first, shop(one, "db backup", version=2))
-        for one in (old, new)
-    ]
-    assert found == [["db"], []]
+SAME = [
+    (
+        replace(bound("/pg"), outside_name="pg"),
+        VolumeSpec(name="data", outside_name="pg", external=True),
+    ),
+    (VolumeSpec(name="data", driver="x"), VolumeSpec(name="data", driver="x:latest")),
+    (bound("/pg"), bound("/pg/", "bind,noatime")),
+]
+
+
+@pytest.mark.parametrize(("old", "new"), [*MOVES[1:], *SAME])
+def test_a_database_that_keeps_its_new_image_keeps_its_present_volume(old, new):
+    back, now = shop(old, "db backup", "web"), shop(new, "db backup", "web", version=2)
+    kept = with_upgraded(now, back, upgraded_since(State(), SHOP, back, now))
+    assert kept == replace(now, services=(*now.services[:2], back.services[2]))
 
 
 def test_a_removed_reader_returns_to_the_present_volume_of_its_database():
@@ -89,11 +96,9 @@ def test_a_database_does_not_return_without_its_volume(old, new, version):
     assert current(state).spec == first
 
 
-def test_a_database_returns_with_the_present_options_of_its_volume():
-    new = bound("/pg", "bind,noatime")
-    state = declared(
-        shop(bound("/pg"), "db backup"), shop(new, "db backup", version=2), last=S.DONE
-    )
+@pytest.mark.parametrize(("old", "new"), SAME)
+def test_a_database_returns_with_the_present_options_of_its_volume(old, new):
+    state = declared(shop(old, "db backup"), shop(new, "db backup", version=2), last=S.DONE)
     assert isinstance(undo(state, "db"), Applied)
     assert current(state).spec == shop(new, "db backup")
 
