@@ -1,6 +1,7 @@
 """Updates services to a new revision: replaces a limited number of old tasks at a time."""
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from itertools import islice
 
 from controlplane.reconcilers.allowed_failures import ends_release
@@ -38,6 +39,7 @@ from controlplane.reconcilers.replica_tasks import (
     stopped,
 )
 from controlplane.reconcilers.replicas import exchanges_replicas
+from controlplane.reconcilers.returning import returns_to
 from controlplane.reconcilers.silent_nodes import informed_at
 from controlplane.reconcilers.steps import size, wanted_new, watched_since
 from controlplane.reconcilers.stuck_sidecars import without_held
@@ -215,12 +217,20 @@ def _left_by_completed(survey: Survey) -> Iterator[StopTasks]:
             continue
         for place in places:
             is_outlived = has_done_its_work(survey, place) and not may_end(survey, place)
-            if place.wanted and is_outlived:
+            if place.wanted and is_outlived and not _would_return(survey, place):
                 successor = service.revision if survey.state.rules >= PROVEN_FIRST_RULES else 0
                 reason = f"update to release {service.revision}"
                 old = [task.id for task in place.wanted if task.revision != service.revision]
                 stops.setdefault((reason, successor), []).extend(old)
     yield from stopped({key: tasks for key, tasks in stops.items() if tasks})
+
+
+def _would_return(survey: Survey, place: Place) -> bool:
+    """Whether a failed release would give the replica another old task at once."""
+    stays, status = survey.retained_revision(place.service), survey.status_for(place.service)
+    if stays is None or not survey.is_held(place.service):
+        return False
+    return returns_to(survey.state, replace(place, wanted=()), stays, status, survey.now)
 
 
 def _may_try(survey: Survey, place: Place) -> bool:
