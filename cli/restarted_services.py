@@ -10,7 +10,7 @@ from cli.formatting import listed
 from cli.kept_services import finished_services
 from cli.screen import note
 from orb.cluster import ServiceView
-from orb.data_folders import has_database
+from orb.data_folders import has_database, starts_memory_server
 from orb.errors import InvalidInput
 from orb.images import repository_of
 from orb.one_time_work import awaited, is_asked_for_health
@@ -20,10 +20,6 @@ from orb.volumes import DATABASE
 _SERVERS: Final = frozenset(
     {"keydb-server", "mariadbd", "mongod", "mysqld", "postgres", "redis-server", "valkey-server"}
 )
-_IN_SCRIPT: Final = re.compile(
-    rf"(sh -\w*c |[;&\n]|\bexec )\s*(\S*/)?({'|'.join(sorted(_SERVERS))})(\s|$)"
-)
-"""A server that a shell starts. Hosts, users and sockets have such names too."""
 _SERVER_IMAGE: Final = re.compile(f"({DATABASE.pattern})(ql|db)?(-server)?")
 
 
@@ -88,11 +84,9 @@ def _signs(
 ) -> tuple[bool, ...]:
     """The signs that a service with the files of a database is its server, strongest first."""
     view, programs = views.get(service.name), _programs(service)
-    container = service.task.container
-    script = " ".join((*(container.entrypoint or ()), *(container.command or ())))
     is_known = any(word.rpartition("/")[2] in _SERVERS for word in programs)
-    is_known = is_known or (bool(_IN_SCRIPT.search(script)) and not _rivals(app, service))
-    is_usual = _runs_image_as_built(service) and _has_image_of_server(app, service)
+    is_known = is_known or (starts_memory_server(service.task) and not _rivals(app, service))
+    is_usual = _runs_image_as_built(service) and _has_image_of_server(service)
     return view is not None and view.running > 0, _is_called(app, service), is_known or is_usual
 
 
@@ -107,14 +101,10 @@ def _runs_image_as_built(service: ServiceSpec) -> bool:
     return all(word.startswith("-") for word in _programs(service))
 
 
-def _has_image_of_server(app: AppSpec, service: ServiceSpec) -> bool:
-    """Whether its image is named only after a database, unlike `postgres-restore`, or all its
-    rivals have that image too and it has no command."""
-    image = service.task.container.image
-    theirs = {one.task.container.image for one in _rivals(app, service)}
-    if theirs == {image} and not _programs(service):
-        return True
-    return bool(_SERVER_IMAGE.fullmatch(repository_of(image).rpartition("/")[2]))
+def _has_image_of_server(service: ServiceSpec) -> bool:
+    """Whether its image is named only after a database, unlike `postgres-restore`."""
+    name = repository_of(service.task.container.image).rpartition("/")[2]
+    return bool(_SERVER_IMAGE.fullmatch(name))
 
 
 def _is_called(app: AppSpec, service: ServiceSpec) -> bool:

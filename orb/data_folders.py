@@ -156,10 +156,15 @@ def keeps_changes_in_memory(task: TaskSpec) -> bool:
     words = re.split("[-_]", repository_of(task.container.image).rpartition("/")[2])
     if not _IN_MEMORY.isdisjoint(words) and words[-1] not in _OF_CLIENTS:
         return True
-    started = " ".join((*(task.container.entrypoint or ()), *(task.container.command or ())))
     check = " ".join(task.healthcheck.test) if task.healthcheck else ""
     asks_itself = _IN_MEMORY_CLIENT.search(check) and not _OTHER_HOST.search(check)
-    return bool(asks_itself or _IN_MEMORY_SERVER.search(started))
+    return bool(asks_itself) or starts_memory_server(task)
+
+
+def starts_memory_server(task: TaskSpec) -> bool:
+    """Whether its command starts the server of such a database, also through a shell."""
+    started = " ".join((*(task.container.entrypoint or ()), *(task.container.command or ())))
+    return bool(_IN_MEMORY_SERVER.search(started))
 
 
 def is_database_image(image: str) -> bool:
