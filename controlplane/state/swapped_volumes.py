@@ -74,13 +74,12 @@ def _volumes(service: ServiceSpec) -> list[Mount]:
     return [one for one in service.task.container.mounts if one.kind is MountKind.VOLUME]
 
 
-def _may_differ(one: Mount, other: Mount) -> bool:
-    """Whether two volumes with one key may have different data. One with a name and no further
-    settings is that which the engine has."""
-    if one.own_name != other.own_name:
+def _may_differ(own: Mount, gets: Mount) -> bool:
+    """Whether the volume that a service gets under the key of its *own* may have other data. One
+    with a name and no further settings is that which the engine has."""
+    if own.own_name != gets.own_name:
         return True
-    places = _place(one), _place(other)
-    return places[0] != places[1] and (not one.own_name or all(places))
+    return _place(own) != _place(gets) and bool(not own.own_name or _place(gets))
 
 
 def _place(mount: Mount) -> tuple[str, ...]:

@@ -14,7 +14,7 @@ from orb.combined_specs import aligned, beside, by_name, limited
 from orb.data_folders import database_mounts, is_database_folder
 from orb.ids import AppKey, ServiceKey
 from orb.images import full_name
-from orb.spec import AppSpec, ServiceSpec, TaskSpec
+from orb.spec import AppSpec, Mount, ServiceSpec, TaskSpec, VolumeSpec
 
 KEEPS_UPGRADES_RULES: Final = 3
 """Since these rules, a rollback can leave them as they are."""
@@ -95,9 +95,20 @@ def _data(state: State, app: AppKey, spec: ServiceSpec) -> set[tuple[str, ...]]:
     mounted = {one.target for one in container.mounts if one.source}
     unnamed = (one for one in (service.keeps if service else ()) if one not in mounted)
     return {
-        *((m.target, m.source, m.own_name, m.subpath, pgdata) for m in database_mounts(spec.task)),
+        *((m.target, m.source, m.subpath, pgdata, *_volume(m)) for m in database_mounts(spec.task)),
         *((one, pgdata) for one in unnamed if is_database_folder(spec.task, one)),
     }
+
+
+def _volume(mount: Mount) -> tuple[str, ...]:
+    """What surely tells two volumes with one key apart. The agent creates another one for other
+    options, but a name, a plugin or another `device` may lead to the same data."""
+    volume = mount.volume or VolumeSpec(name=mount.source)
+    if mount.own_name:
+        return "name", mount.own_name
+    if volume.driver not in {"", "local"} or "device" in volume.driver_opts:
+        return ("elsewhere",)
+    return "options", *(f"{key}={value}" for key, value in sorted(volume.driver_opts.items()))
 
 
 def _among_former(old: ServiceSpec, new: ServiceSpec) -> ServiceSpec:

@@ -56,6 +56,7 @@ MOVES = [
     (bound("/pg17"), bound("/pg18")),
     (bound(":/pg", "addr=nas1"), bound(":/pg", "addr=nas2")),
     (VolumeSpec(name="data", driver_opts={"o": "size=1g"}), VolumeSpec(name="data", driver="x")),
+    ("pg", replace(bound("/pg"), outside_name="pg")),
 ]
 
 
@@ -69,11 +70,19 @@ SAME = [
 ]
 
 
-@pytest.mark.parametrize(("old", "new"), [*MOVES[1:], *SAME])
+@pytest.mark.parametrize(("old", "new"), [*MOVES[1:3], *SAME])
 def test_a_database_that_keeps_its_new_image_keeps_its_present_volume(old, new):
     back, now = shop(old, "db backup", "web"), shop(new, "db backup", "web", version=2)
     kept = with_upgraded(now, back, upgraded_since(State(), SHOP, back, now))
     assert kept == replace(now, services=(*now.services[:2], back.services[2]))
+
+
+@pytest.mark.parametrize(
+    "new", [bound("/pg"), VolumeSpec(name="data", driver_opts={"o": "size=1g"})]
+)
+def test_a_database_does_not_stay_on_a_volume_that_is_surely_another_one(new):
+    back, now = shop("", "db backup"), shop(new, "db backup", version=2)
+    assert upgraded_since(State(), SHOP, back, now) == []
 
 
 def test_a_removed_reader_returns_to_the_present_volume_of_its_database():
