@@ -10,7 +10,7 @@ from cli.formatting import listed
 from cli.kept_services import finished_services
 from cli.screen import note
 from orb.cluster import ServiceView
-from orb.data_folders import has_database, starts_memory_server
+from orb.data_folders import has_database, keeps_changes_in_memory, starts_memory_server
 from orb.errors import InvalidInput
 from orb.images import repository_of
 from orb.one_time_work import awaited, is_asked_for_health
@@ -42,6 +42,7 @@ def restarted_in(
     else:
         tools = {one.name for one in services if one.name in work or _database_files(one)}
         chosen = servers | ((failed & names) - (tools if servers else set()))
+        chosen = chosen or (names - work) & {one.name for one in services if _may_serve(one)}
     unknown = (sharers - work) & (failed if chosen else ended)
     for one in () if named else (one for one in services if one.name in unknown):
         rivals = [each.name for each in (one, *_rivals(app, one))]
@@ -52,10 +53,17 @@ def restarted_in(
 
 def _ended(app: AppSpec, views: Mapping[str, ServiceView]) -> set[str]:
     """The services that do not restart by themselves. Those with the files of another's database
-    also count if they have used up their attempts."""
-    failed = {name for name, view in views.items() if view.failed and not view.running}
-    sharers = (one.name for one in app.services if one.name in failed and _shares_files(app, one))
+    and no sign of a server also count if they have used up their attempts."""
+    names = {name for name, view in views.items() if view.failed and not view.running}
+    failed = (one for one in app.services if one.name in names and not any(_signs(app, views, one)))
+    sharers = (one.name for one in failed if _shares_files(app, one))
     return {*finished_services(app, views.values()), *sharers}
+
+
+def _may_serve(service: ServiceSpec) -> bool:
+    """Whether it has the files of a database, and is more likely its server than a seed."""
+    is_usual = _runs_image_as_built(service) or keeps_changes_in_memory(service.task)
+    return is_usual and bool(_database_files(service))
 
 
 def _no_known_server(app: AppSpec, names: list[str]) -> InvalidInput:
@@ -85,8 +93,14 @@ def _signs(
     """The signs that a service with the files of a database is its server, strongest first."""
     view, programs = views.get(service.name), _programs(service)
     is_known = any(word.rpartition("/")[2] in _SERVERS for word in programs)
-    is_known = is_known or (starts_memory_server(service.task) and not _rivals(app, service))
+    rivals, needed = _rivals(app, service), awaited(app.services, Condition.STARTED)
+    is_known = is_known or (starts_memory_server(service.task) and not rivals)
     is_usual = _runs_image_as_built(service) and _has_image_of_server(service)
+    if rivals and service.name not in needed:  # an option or a variable may select a restore
+        own = {one.service for one in service.depends_on}
+        is_usual = (
+            is_usual and not programs and all(r.name not in needed or r.name in own for r in rivals)
+        )
     return view is not None and view.running > 0, _is_called(app, service), is_known or is_usual
 
 

@@ -3,18 +3,18 @@
 A new version may convert its data as soon as it starts. The old image then refuses or damages it.
 """
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection
 from dataclasses import replace
 from typing import Final
 
 from controlplane.state import diffs
 from controlplane.state.tables import Release, State
 from orb.colocation import joined_by
-from orb.combined_specs import aligned, beside, by_name, limited
+from orb.combined_specs import beside, limited
 from orb.data_folders import database_mounts, is_database_folder
 from orb.ids import AppKey, ServiceKey
 from orb.images import full_name
-from orb.spec import AppSpec, Mount, ServiceSpec, TaskSpec, VolumeSpec
+from orb.spec import AppSpec, ServiceSpec, TaskSpec
 
 KEEPS_UPGRADES_RULES: Final = 3
 """Since these rules, a rollback can leave them as they are."""
@@ -47,25 +47,8 @@ def with_upgraded(now: AppSpec, back: AppSpec, names: Collection[str]) -> AppSpe
     if not staying:
         return back
     others = limited(back, [one for one in back.services if one.name not in staying])
-    spec = beside(_with_volumes_of(staying.values(), now, others), now, [*staying.values()])
+    spec = beside(others, now, [*staying.values()])
     return now if diffs.same(spec, now) else spec
-
-
-def _with_volumes_of(databases: Iterable[ServiceSpec], now: AppSpec, others: AppSpec) -> AppSpec:
-    """The *others*, with the volumes of these databases as they are declared *now*. A former
-    `device` may hold the untouched copy, which the new image would convert."""
-    keys = {mount.source for one in databases for mount in database_mounts(one.task)}
-    declared = tuple(one for one in now.volumes if one.name in keys)
-    kept = AppSpec(name=now.name, services=(), volumes=declared)
-    volumes, needed = (
-        by_name(kept.volumes),
-        {w.service for s in others.services for w in s.depends_on},
-    )
-    return replace(
-        others,
-        services=tuple(aligned(one, kept, needed) for one in others.services),
-        volumes=tuple(volumes.get(one.name, one) for one in others.volumes),
-    )
 
 
 def has_same_image(old: TaskSpec, new: TaskSpec) -> bool:
@@ -95,20 +78,9 @@ def _data(state: State, app: AppKey, spec: ServiceSpec) -> set[tuple[str, ...]]:
     mounted = {one.target for one in container.mounts if one.source}
     unnamed = (one for one in (service.keeps if service else ()) if one not in mounted)
     return {
-        *((m.target, m.source, m.subpath, pgdata, *_volume(m)) for m in database_mounts(spec.task)),
+        *((m.target, m.source, m.own_name, m.subpath, pgdata) for m in database_mounts(spec.task)),
         *((one, pgdata) for one in unnamed if is_database_folder(spec.task, one)),
     }
-
-
-def _volume(mount: Mount) -> tuple[str, ...]:
-    """What surely tells two volumes with one key apart. The agent creates another one for other
-    options, but a name, a plugin or another `device` may lead to the same data."""
-    volume = mount.volume or VolumeSpec(name=mount.source)
-    if mount.own_name:
-        return "name", mount.own_name
-    if volume.driver not in {"", "local"} or "device" in volume.driver_opts:
-        return ("elsewhere",)
-    return "options", *(f"{key}={value}" for key, value in sorted(volume.driver_opts.items()))
 
 
 def _among_former(old: ServiceSpec, new: ServiceSpec) -> ServiceSpec:

@@ -33,6 +33,8 @@ SERVICES = {
     "volumes: ['s:/data/db']}",
     "flagged": "{image: own, restart: 'no', command: [--restore], "
     "volumes: ['d:/var/lib/postgresql/data']}",
+    "repair": "{image: postgres, restart: 'no', command: [--repair], "
+    "volumes: ['d:/var/lib/postgresql/data']}",
     "backup": "{image: walg, command: [cron], volumes: ['d:/var/lib/postgresql/data:ro']}",
     "dump": "{image: dump, restart: 'no', volumes: ['d:/var/lib/postgresql/data:ro']}",
     "lone": "{image: postgres, restart: 'no', volumes: [/var/lib/postgresql/data]}",
@@ -130,6 +132,8 @@ def test_one_time_work_does_not_run_again_with_a_server(restart, states, restart
         ({"db": "done", "tuned": "failed"}, "db, tuned"),
         ({"refill": "done", "flagged": "done"}, "flagged, refill"),
         ({"built": "done", "flagged": "done"}, "built, flagged"),
+        ({"scripted": "done", "repair": "done"}, "repair, scripted"),
+        ({"scripted": "failed", "db": "done", "client": "runs"}, "db, scripted"),
         ({"built": "failed", "refill": "done", "web": "runs"}, "built, refill"),
         ({"scripted": "failed", "loader": "failed", "client": "runs"}, "loader, scripted"),
         ({"scripted": "failed", "namesake": "done", "worker": "failed"}, "namesake, scripted"),
@@ -175,6 +179,7 @@ def test_an_app_of_finished_tasks_runs_again_with_a_warning(restart):
     [
         ({"db": "failed", "api": "done", "seed": "done"}, ["api", "db"], "api has"),
         ({"scripted": "failed", "client": "runs"}, [], "scripted has"),
+        ({"built": "done", "seed": "done"}, ["built"], "built has"),
     ],
 )
 def test_a_service_that_may_be_no_server_runs_again_with_a_warning(
