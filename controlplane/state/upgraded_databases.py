@@ -5,6 +5,7 @@ A new version may convert its data as soon as it starts. The old image then refu
 
 from collections.abc import Collection
 from dataclasses import replace
+from posixpath import normpath
 from typing import Final
 
 from controlplane.state import diffs
@@ -14,7 +15,7 @@ from orb.combined_specs import beside, limited
 from orb.data_folders import database_mounts, is_database_folder
 from orb.ids import AppKey, ServiceKey
 from orb.images import full_name
-from orb.spec import AppSpec, ServiceSpec, TaskSpec
+from orb.spec import AppSpec, ServiceSpec, TaskSpec, VolumeSpec
 
 KEEPS_UPGRADES_RULES: Final = 3
 """Since these rules, a rollback can leave them as they are."""
@@ -27,7 +28,8 @@ def upgraded_since(state: State, app: AppKey, then: AppSpec, now: AppSpec) -> li
         one.name
         for one in now.services
         if one.name in had and _is_other_version(had[one.name], one)
-        if set() < _data(state, app, had[one.name]) <= _data(state, app, one)
+        if set() < (data := _data(state, app, had[one.name])) <= _data(state, app, one)
+        if len(data) > _replaced_volumes(had[one.name].task, one.task)
     ]
 
 
@@ -81,6 +83,25 @@ def _data(state: State, app: AppKey, spec: ServiceSpec) -> set[tuple[str, ...]]:
         *((m.target, m.source, m.own_name, m.subpath, pgdata) for m in database_mounts(spec.task)),
         *((one, pgdata) for one in unnamed if is_database_folder(spec.task, one)),
     }
+
+
+def _replaced_volumes(old: TaskSpec, new: TaskSpec) -> int:
+    """How many volumes of the database are surely other ones now, although their keys stay."""
+    gets = {one.target: one.volume for one in database_mounts(new)}
+    unnamed = (one for one in database_mounts(old) if not one.own_name)
+    return sum(_is_other(one.volume, gets.get(one.target)) for one in unnamed)
+
+
+def _is_other(old: VolumeSpec | None, new: VolumeSpec | None) -> bool:
+    """The agent creates another volume for other options. But two plugins, disks or shares may
+    lead to the same data."""
+    if any(one and one.driver not in {"", "local"} for one in (old, new)):
+        return False
+    before, after = (one.driver_opts if one else {} for one in (old, new))
+    if "device" not in before or "device" not in after:
+        return before != after
+    are_folders = all("bind" in one.get("o", "").split(",") for one in (before, after))
+    return are_folders and normpath(before["device"]) != normpath(after["device"])
 
 
 def _among_former(old: ServiceSpec, new: ServiceSpec) -> ServiceSpec:

@@ -7,7 +7,7 @@ import pytest
 from controlplane.state.commands import Applied, Refused, RollBack, UndoRelease
 from controlplane.state.spared_databases import with_spared
 from controlplane.state.tables import State
-from controlplane.state.upgraded_databases import upgraded_since, with_upgraded
+from controlplane.state.upgraded_databases import upgraded_since
 from orb.spec import Mount, MountKind, VolumeSpec
 from tests.factories import a_service_spec, a_task_spec, an_app_spec
 from tests.state.test_restored import declared, fail
@@ -70,19 +70,30 @@ SAME = [
 ]
 
 
-@pytest.mark.parametrize(("old", "new"), [*MOVES[1:3], *SAME])
-def test_a_database_that_keeps_its_new_image_keeps_its_present_volume(old, new):
-    back, now = shop(old, "db backup", "web"), shop(new, "db backup", "web", version=2)
-    kept = with_upgraded(now, back, upgraded_since(State(), SHOP, back, now))
-    assert kept == replace(now, services=(*now.services[:2], back.services[2]))
-
-
 @pytest.mark.parametrize(
-    "new", [bound("/pg"), VolumeSpec(name="data", driver_opts={"o": "size=1g"})]
+    ("old", "new", "kept"),
+    [
+        *((old, new, ["db"]) for old, new in (MOVES[2], *SAME)),
+        (*MOVES[1], []),
+        ("", bound("/pg"), []),
+        ("", VolumeSpec(name="data", driver_opts={"o": "size=1g"}), []),
+    ],
 )
-def test_a_database_does_not_stay_on_a_volume_that_is_surely_another_one(new):
-    back, now = shop("", "db backup"), shop(new, "db backup", version=2)
-    assert upgraded_since(State(), SHOP, back, now) == []
+def test_a_rollback_keeps_a_new_image_unless_its_volume_is_surely_another_one(old, new, kept):
+    back, now = shop(old, "db backup"), shop(new, "db backup", version=2)
+    assert upgraded_since(State(), SHOP, back, now) == kept
+
+
+def test_a_rollback_keeps_a_new_image_if_only_a_second_volume_is_another_one():
+    def app(version, second):
+        (db,) = shop("", "db", version=version).services
+        mount = Mount(
+            kind=MountKind.VOLUME, source="dumps", target="/backups/postgres", volume=second
+        )
+        container = replace(db.task.container, mounts=(*db.task.container.mounts, mount))
+        return an_app_spec(replace(db, task=replace(db.task, container=container)))
+
+    assert upgraded_since(State(), SHOP, app(1, None), app(2, bound("/dumps"))) == ["db"]
 
 
 def test_a_removed_reader_returns_to_the_present_volume_of_its_database():
