@@ -1,6 +1,7 @@
 """What an administrator does to the containers of tasks, with a real engine."""
 
 import asyncio
+import contextlib
 from pathlib import Path
 
 import pytest
@@ -17,6 +18,9 @@ pytestmark = pytest.mark.docker
 def test_a_deleted_log_file_is_named_as_the_cause(cluster):
     async def steps(runtime):
         await runtime.start(assignment(command=("sh", "-c", "echo one; sleep 60")))
+        followed = runtime.logs(TaskId(1), tail=None, since=None, follow=True)
+        async with contextlib.aclosing(followed):  # the engine reads no file that is still empty
+            assert (await anext(followed)).text == "one"
         (file,), _ = await runtime.log_files([TaskId(1)])
         await asyncio.to_thread(Path(file.path).unlink)
         assert await runtime.log_files([TaskId(1)]) == ([], [DELETED])
