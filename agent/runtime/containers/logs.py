@@ -95,10 +95,10 @@ async def files_of(
         driver, path = inspected["HostConfig"]["LogConfig"]["Type"], inspected["LogPath"]
         if driver != LOG_DRIVER:
             why[driver] = NO_FILES.format(driver)
-        elif not os.access(path, os.R_OK) and os.access(Path(path).parent, os.R_OK) and path:
-            why["deleted"] = DELETED
         elif not os.access(path, os.R_OK):
-            why[""] = UNREADABLE
+            sees_folder = bool(path) and os.access(Path(path).parent, os.R_OK)
+            cause = DELETED if sees_folder else UNREADABLE
+            why[cause] = cause
         else:
             found.append(LogFile(task, path, is_json=True))
     return found, list(why.values())
