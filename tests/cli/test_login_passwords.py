@@ -1,8 +1,12 @@
 """A registry's password is stored as it was meant, or refused."""
 
+import os
+import subprocess
+
 import pytest
 
 from orb.images import Login
+from tests.cli.conftest import PATIENT_ORBCTL
 
 
 @pytest.mark.parametrize("given", [b"a" * 20_000, ("a" * 9_000).encode("utf-16")], ids=["8", "16"])
@@ -28,3 +32,19 @@ def test_a_password_in_an_unknown_encoding_is_refused(orbctl, cluster):
         "error: the password is not UTF-8 text: nothing was stored",
         [],
     )
+
+
+@pytest.mark.usefixtures("orbctl")
+def test_a_key_that_is_pasted_at_the_prompt_is_refused(cluster):
+    outer, inner = os.openpty()
+    command = [*PATIENT_ORBCTL, "registry", "login", "reg.example", "-u", "me"]
+    with (
+        os.fdopen(outer),
+        os.fdopen(inner),
+        subprocess.Popen(command, stdin=inner, stderr=subprocess.PIPE) as running,
+    ):
+        assert running.stderr.read(len("Password: ")) == b"Password: "
+        os.write(outer, b'{\r  "key": "abc"\r}\r')
+        said = running.stderr.read().decode().strip().splitlines()[0]
+    why = "the password has several lines, or is too long for a terminal: nothing was stored"
+    assert (running.returncode, said, cluster.asked("SetSecret")) == (2, f"error: {why}", [])
