@@ -25,10 +25,22 @@ def is_server(app: AppSpec, views: Mapping[str, ServiceView], service: ServiceSp
         return _is_called(app, service)
     own, rivals = signs_of_server(app, views, service), rivals_of(app, service)
     if rivals:
-        return all(signs_of_server(app, views, one) < own for one in rivals)
+        is_best = all(signs_of_server(app, views, one) < own for one in rivals)
+        return is_best and (any(own[:-1]) or not _may_be_restore(app, service))
     is_needed = service.name in awaited(app.services, Condition.STARTED)
     has_completed = (view := views.get(service.name)) is not None and view.completed > 0
     return any(own) or is_needed or (_runs_image_as_built(service) and not has_completed)
+
+
+def _may_be_restore(app: AppSpec, service: ServiceSpec) -> bool:
+    """Whether an option or a variable may make the image of a server run a restore: it has options
+    and nothing depends on it, or others depend on a rival instead."""
+    needed = awaited(app.services, Condition.STARTED)
+    if service.name in needed or not _runs_image_as_built(service):
+        return False
+    own = {one.service for one in service.depends_on}
+    rivals = {one.name for one in rivals_of(app, service)} - own
+    return bool(_programs(service)) or not rivals.isdisjoint(needed)
 
 
 def signs_of_server(
@@ -37,14 +49,8 @@ def signs_of_server(
     """The signs that a service with the files of a database is its server, strongest first."""
     view, programs = views.get(service.name), _programs(service)
     is_known = any(word.rpartition("/")[2] in _SERVERS for word in programs)
-    rivals, needed = rivals_of(app, service), awaited(app.services, Condition.STARTED)
-    is_known = is_known or (starts_memory_server(service.task) and not rivals)
+    is_known = is_known or (starts_memory_server(service.task) and not rivals_of(app, service))
     is_usual = _runs_image_as_built(service) and _has_image_of_server(service)
-    if rivals and service.name not in needed:  # an option or a variable may select a restore
-        own = {one.service for one in service.depends_on}
-        is_usual = (
-            is_usual and not programs and all(r.name not in needed or r.name in own for r in rivals)
-        )
     return view is not None and view.running > 0, _is_called(app, service), is_known or is_usual
 
 

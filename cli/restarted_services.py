@@ -50,14 +50,10 @@ def restarted_in(
 
 
 def _ended(app: AppSpec, views: Mapping[str, ServiceView]) -> set[str]:
-    """The services that do not restart by themselves. Those with the files of another's database
-    and no sign of a server also count if they have used up their attempts."""
+    """The services that do not restart by themselves. Those that share the files of a database and
+    are not its server also count if they have used up their attempts."""
     names = {name for name, view in views.items() if view.failed and not view.running}
-    failed = (
-        one
-        for one in app.services
-        if one.name in names and not any(signs_of_server(app, views, one))
-    )
+    failed = (one for one in app.services if one.name in names and not is_server(app, views, one))
     sharers = (one.name for one in failed if shares_files(app, one))
     return {*finished_services(app, views.values()), *sharers}
 

@@ -35,6 +35,16 @@ SERVICES = {
     "volumes: ['d:/var/lib/postgresql/data']}",
     "repair": "{image: postgres, restart: 'no', command: [--repair], "
     "volumes: ['d:/var/lib/postgresql/data']}",
+    "checked": "{image: postgres, restart: 'on-failure:1', command: [restore], expose: [5432], "
+    "volumes: ['d:/var/lib/postgresql/data']}",
+    "limited": "{image: postgres, restart: 'on-failure:1', "
+    "volumes: ['d:/var/lib/postgresql/data']}",
+    "second": "{image: postgres, restart: 'no', depends_on: [restore], "
+    "volumes: ['d:/var/lib/postgresql/data']}",
+    "redis": "{image: redis, restart: 'no', volumes: ['s:/data']}",
+    "reload": "{image: redis, restart: 'no', command: [sh, -c, redis-server], "
+    "volumes: ['s:/data']}",
+    "relaxed": "{image: web, depends_on: {seed: {condition: service_started, required: false}}}",
     "backup": "{image: walg, command: [cron], volumes: ['d:/var/lib/postgresql/data:ro']}",
     "dump": "{image: dump, restart: 'no', volumes: ['d:/var/lib/postgresql/data:ro']}",
     "lone": "{image: postgres, restart: 'no', volumes: [/var/lib/postgresql/data]}",
@@ -115,6 +125,11 @@ def restart(attempt, cluster):
         ({"db": "failed", "unpack": "failed"}, ["db"]),
         ({"db": "runs", "dumped": "failed"}, ["db"]),
         ({"db": "runs", "retried": "failed"}, ["db"]),
+        ({"db": "runs", "checked": "failed"}, ["db"]),
+        ({"limited": "failed", "restore": "done", "seed": "failed"}, ["limited"]),
+        ({"second": "failed", "restore": "done"}, ["second"]),
+        ({"redis": "failed", "reload": "done"}, ["redis"]),
+        ({"relaxed": "runs", "seed": "failed"}, ["relaxed"]),
         ({"loader": "done", "flags": "done", "web": "runs"}, ["web"]),
         ({"shelled": "failed", "web": "runs", "seed": "done"}, ["shelled", "web"]),
     ],
@@ -133,6 +148,7 @@ def test_one_time_work_does_not_run_again_with_a_server(restart, states, restart
         ({"refill": "done", "flagged": "done"}, "flagged, refill"),
         ({"built": "done", "flagged": "done"}, "built, flagged"),
         ({"scripted": "done", "repair": "done"}, "repair, scripted"),
+        ({"db": "done", "repair": "done"}, "db, repair"),
         ({"scripted": "failed", "db": "done", "client": "runs"}, "db, scripted"),
         ({"built": "failed", "refill": "done", "web": "runs"}, "built, refill"),
         ({"scripted": "failed", "loader": "failed", "client": "runs"}, "loader, scripted"),
@@ -143,6 +159,10 @@ def test_nothing_starts_if_the_server_of_a_database_is_unknown(attempt, cluster,
     result = attempt(states, "-y")
     assert (result.exit_code, cluster.asked("Restart")) == (2, [])
     assert f"{names} have the files of one database" in " ".join(result.stderr.split())
+
+
+def test_a_named_service_restarts_although_the_server_of_a_database_is_unknown(restart):
+    assert restart({"scripted": "failed", "loader": "failed", "web": "runs"}, "web")[0] == ["web"]
 
 
 def test_a_named_server_starts_without_its_restore(restart):
