@@ -8,7 +8,7 @@ from controlplane.state.commands import Applied, Refused, RollBack, UndoRelease
 from controlplane.state.spared_databases import with_spared
 from controlplane.state.tables import State
 from controlplane.state.upgraded_databases import upgraded_since
-from orb.spec import Mount, MountKind, VolumeSpec
+from orb.spec import Dependency, Mount, MountKind, VolumeSpec
 from tests.factories import a_service_spec, a_task_spec, an_app_spec
 from tests.state.test_restored import declared, fail
 from tests.state.test_rollouts import SHOP, S, current, do
@@ -74,6 +74,7 @@ SAME = [
     ("old", "new", "kept"),
     [
         *((old, new, ["db"]) for old, new in (MOVES[2], *SAME)),
+        (bound("/dev/sdb1", ""), bound("/dev/disk/by-label/pg", ""), ["db"]),
         (*MOVES[1], []),
         ("", bound("/pg"), []),
         ("", VolumeSpec(name="data", driver_opts={"o": "size=1g"}), []),
@@ -94,6 +95,14 @@ def test_a_rollback_keeps_a_new_image_if_only_a_second_volume_is_another_one():
         return an_app_spec(replace(db, task=replace(db.task, container=container)))
 
     assert upgraded_since(State(), SHOP, app(1, None), app(2, bound("/dumps"))) == ["db"]
+
+
+def test_a_dependency_does_not_return_to_the_volume_that_has_its_former_key():
+    first = shop("site", "backup", "web")
+    web = replace(first.services[1], depends_on=(Dependency(service="backup"),))
+    first = replace(first, services=(first.services[0], web))
+    state = declared(first, shop("pg", "db", "web", version=2), last=S.DONE)
+    assert undo(state, "web").why.startswith("backup cannot get its volume of release 1")
 
 
 def test_a_removed_reader_returns_to_the_present_volume_of_its_database():
