@@ -2,13 +2,13 @@
 
 import asyncio
 import threading
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import grpc
 import pytest
 
 from controlplane.open_calls import OpenCalls
+from controlplane.rehearse.play import play
 from orb.v1 import control_pb2 as pb
 from orb.v1 import types_pb2
 from orb.wire import to_message
@@ -30,6 +30,14 @@ async def test_calls_of_each_kind_have_ended_when_the_server_has_stopped(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("controlplane.open_calls.END_WITHIN_S", PATIENCE_S)  # the plan takes long
+    is_planning, may_plan = threading.Event(), threading.Event()
+
+    def held_play(*arguments, **options):  # a plan goes on until its thread has ended
+        is_planning.set()
+        may_plan.wait()
+        return play(*arguments, **options)
+
+    monkeypatch.setattr("controlplane.api.plan.play", held_play)
     async with serving(tmp_path) as served:
         control = served.control()
         await control.Get(pb.GetRequest(kind=pb.KIND_STATUS), wait_for_ready=True)
@@ -38,19 +46,15 @@ async def test_calls_of_each_kind_have_ended_when_the_server_has_stopped(
         watch = pb.GetRequest(kind=pb.KIND_STATUS)
         held = [agent.stub.Session(), control.Exec(), control.PushImage(), control.Watch(watch)]
         await held[-1].read()
-        with ThreadPoolExecutor(1) as threads:  # a plan goes on until its thread has ended
-            asyncio.get_running_loop().set_default_executor(threads)
-            may_plan = threading.Event()
-            threads.submit(may_plan.wait)
-            try:
-                plan = control.Plan(pb.PlanRequest(apply=A_LARGE_APP))
-                await until(lambda: "/orb.v1.Control/Plan" in calls_that_run())
-                asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor())
-                served.server.stop()
-                assert await plan.code() is grpc.StatusCode.UNAVAILABLE
-            finally:
-                may_plan.set()
-            await served.running
+        try:
+            plan = control.Plan(pb.PlanRequest(apply=A_LARGE_APP))
+            await until(is_planning.is_set)
+            served.server.stop()
+            assert await plan.code() is grpc.StatusCode.UNAVAILABLE
+            assert "/orb.v1.Control/Plan" in calls_that_run()
+        finally:
+            may_plan.set()
+        await served.running
 
         assert calls_that_run() == []
 
