@@ -4,8 +4,8 @@ The old task stays ready, so the numbers of the service show nothing wrong.
 """
 
 from controlplane.api.look import Look, option_for
+from controlplane.reconcilers.hopeless_tasks import HOPELESS_AFTER_MS
 from controlplane.reconcilers.replica_tasks import starts_within_ms
-from controlplane.reconcilers.surplus_tasks import HOPELESS_AFTER_MS
 from controlplane.state import colocation
 from controlplane.state.tables import Task
 from orb.ids import ServiceKey

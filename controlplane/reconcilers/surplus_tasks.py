@@ -5,8 +5,12 @@ from dataclasses import replace
 from itertools import chain
 from typing import Final
 
-from controlplane.reconcilers.allowed_time import allowed_ms
-from controlplane.reconcilers.fitting import would_fit
+from controlplane.reconcilers.hopeless_tasks import (
+    PLACED_MS,
+    has_had_its_time,
+    in_the_way,
+    is_settled,
+)
 from controlplane.reconcilers.moving_sidecars import stays_behind
 from controlplane.reconcilers.overtaken_tasks import is_first_start, is_older, overtaken
 from controlplane.reconcilers.replica_tasks import Place, place_of, stopped, stops_first
@@ -25,19 +29,10 @@ from controlplane.state.shares import is_at_last_step, is_in_steps
 from controlplane.state.tables import Task
 from orb.colocation import VOLUMES_FROM, joined_by
 from orb.ids import Millis, NodeName, ReplicaKey, TaskId
-from orb.lifecycle import Desired, NodeStatus, ReleaseStatus, TaskState
-
-RETURN_SETTLE_MS: Final = Millis(10_000)
-"""How long a returned node must answer before stand-ins for its tasks stop. So a node that
-repeatedly disconnects costs its replicas one stand-in each, not one each time."""
-
-HOPELESS_AFTER_MS: Final = Millis(60_000)
-"""How long several tasks of one revision may run without becoming ready, before one is enough."""
+from orb.lifecycle import Desired, ReleaseStatus, TaskState
 
 ARRIVE_MS: Final = Millis(5 * 60_000)
 """How long a rebalanced task may take to become ready."""
-PLACED_MS: Final = Millis(5_000)
-"""How long a rebalanced task may wait for a node; there was room when it was created."""
 
 Rank = tuple[int, bool, bool, bool, bool]
 """The preference for a task; see `rank_of`."""
@@ -128,7 +123,7 @@ def _too_early(survey: Survey, place: Place) -> Sequence[Task]:
     is_waiting = bool(old) and all(task.node is None for task in new)
     if not is_waiting or not stops_first(survey.state, place):
         return ()
-    return new if all(_is_settled(survey, task) for task in old) else ()
+    return new if all(is_settled(survey, task) for task in old) else ()
 
 
 def _worse_than_best(survey: Survey, place: Place) -> Iterator[tuple[Task, str]]:
@@ -166,12 +161,27 @@ def _worse(survey: Survey, place: Place) -> Iterator[tuple[Task, str]]:
     best = rank_of(survey, place, keeper)
     for task in place.wanted:
         rank = rank_of(survey, place, task)
-        settled = _is_settled(survey, keeper) and _is_settled(survey, task)
+        settled = is_settled(survey, keeper) and is_settled(survey, task)
         equal = rank == best and settled and not _is_awaited(survey, keeper, task)
         if task is not keeper and (rank < best or equal):
             yield task, _why(survey, task, keeper)
     better = [task for task in place.wanted if rank_of(survey, place, task) > best]
     yield from _copies_of_unready(survey, place, better)
+    yield from _between_revisions(survey, place, keeper, better)
+
+
+def _between_revisions(
+    survey: Survey, place: Place, keeper: Task, better: Sequence[Task]
+) -> Iterator[tuple[Task, str]]:
+    """Tasks of a broken revision that have the room of the newest one, while *keeper* serves on a
+    node that it must leave. A task of its revision is only slow: it would be started again."""
+    revision = place.service.revision
+    if survey.is_held(place.service):
+        return
+    others = (one for one in better if one.revision != keeper.revision)
+    rivals = tuple(one for one in others if one.node or one.revision == revision)
+    for task in in_the_way(survey, replace(place, wanted=rivals)):
+        yield task, f"update to release {revision}"
 
 
 def _is_awaited(survey: Survey, keeper: Task, task: Task) -> bool:
@@ -198,7 +208,7 @@ def _surplus_of_unready(survey: Survey, place: Place) -> Iterator[tuple[Task, st
 def _copies_of_unready(
     survey: Survey, place: Place, tasks: Sequence[Task]
 ) -> Iterator[tuple[Task, str]]:
-    tried = [task for task in tasks if _has_had_its_time(survey, task)]
+    tried = [task for task in tasks if has_had_its_time(survey, task)]
     for revision in dict.fromkeys(task.revision for task in tried):
         equals = [task for task in tried if task.revision == revision]
         best = max(equals, key=lambda t: (survey.is_proven(t), rank_of(survey, place, t), -t.id))
@@ -213,29 +223,11 @@ def _outdated(survey: Survey, place: Place) -> Iterator[Task]:
     service, stays = place.service, survey.retained_revision(place.service) is not None
     has_newest = place.count(service.revision)
     late = [*overtaken(survey, place), *keeping_leaders_down(survey, place)]
-    late += _in_the_way(survey, place)
+    late += in_the_way(survey, place)
     for task in place.wanted:
         is_waiting = has_newest and task.node is None and task.revision != service.revision
         if task in late or (is_waiting and (is_older(place, task) or not stays)):
             yield task
-
-
-def _in_the_way(survey: Survey, place: Place) -> list[Task]:
-    """Older tasks of a server that have had their time and never served, if the newest one waits
-    for their room. Without a health check that ends them, a repair would wait for ever."""
-    service = place.service
-    new = [task for task in place.wanted if task.revision == service.revision]
-    old = [task for task in place.wanted if task not in new]
-    is_server = not service.spec.is_job and bool(service.spec.task.ports or service.spec.ingress)
-    if not (is_server and new) or any(task.served_since is not None for task in old):
-        return []
-    if any(task.node or survey.now - task.since < PLACED_MS for task in new):
-        return []
-    within_ms = min(HOPELESS_AFTER_MS, allowed_ms(service) // 2)  # else the repair fails first
-    if not all(_has_had_its_time(survey, task, within_ms) for task in old):
-        return []
-    nodes = filter(None, map(survey.node_of, old))  # only these get more room
-    return old if any(would_fit(survey, place, service.revision, one, ()) for one in nodes) else []
 
 
 def overtaken_by_update(survey: Survey, place: Place) -> Iterator[Task]:
@@ -249,15 +241,6 @@ def overtaken_by_update(survey: Survey, place: Place) -> Iterator[Task]:
         is_first = is_starting and task.created_at < service.since and is_first_start(survey, task)
         if is_first and not is_joined(survey, task) and not stays_behind(survey, task):
             yield task
-
-
-def _has_had_its_time(survey: Survey, task: Task, within_ms: int = HOPELESS_AFTER_MS) -> bool:
-    """Never without an engine: the task may have ended, and must not outlast its stand-in."""
-    node = survey.node_of(task)
-    if node is not None and node.facts.trouble:
-        return False
-    runs = task.state is TaskState.RUNNING and _is_settled(survey, task)
-    return runs and survey.waited_ms(task.since) >= within_ms
 
 
 def _keeper(survey: Survey, place: Place) -> Task | None:
@@ -369,15 +352,6 @@ def is_joined(survey: Survey, task: Task) -> bool:
         for key in colocation.followers(state, task.replica)
         for other in state.tasks_in(key)
     )
-
-
-def _is_settled(survey: Survey, task: Task) -> bool:
-    """Whether the task's node, if any, has answered for a while."""
-    node = survey.node_of(task)
-    if node is None:
-        return True
-    answers = node.status is NodeStatus.READY
-    return answers and survey.now - node.status_since >= RETURN_SETTLE_MS * survey.view.patience
 
 
 _GOOD_OR_REPLACED: Final = frozenset({ReleaseStatus.DONE, ReleaseStatus.SUPERSEDED})

@@ -1,7 +1,8 @@
 from collections.abc import Sequence
 from dataclasses import replace
 
-from controlplane.reconcilers.surplus_tasks import HOPELESS_AFTER_MS, RETURN_SETTLE_MS, handover
+from controlplane.reconcilers.hopeless_tasks import HOPELESS_AFTER_MS, RETURN_SETTLE_MS
+from controlplane.reconcilers.surplus_tasks import handover
 from controlplane.reconcilers.sweep import PROVE_MS
 from controlplane.state.commands import Single, StopTasks
 from controlplane.state.tables import Node, Release, Service, Task

@@ -129,6 +129,38 @@ def test_a_task_that_never_serves_gives_its_room_to_a_repair_that_fits(priority,
     assert (toy.living(), toy.release()[1]) == (expected or waiting, status)
 
 
+def test_it_gives_that_room_also_while_an_older_task_serves_on_a_draining_node():
+    toy = Real(nodes=2)
+    toy.behaviour = lambda task: (
+        Report(task=task.id, state=TaskState.RUNNING) if task.revision == 2 else None
+    )
+    toy.apply_app(web(replicas=1))
+    toy.run(30)
+    toy.apply_app(web("web:2", replicas=1))
+    toy.run(10)
+    assert toy.living() == ["web/1@n1 r1 RUNNING", "web/1@n2 r2 RUNNING"]
+    toy.set_availability("n1", Availability.DRAINING)
+    toy.run(10)
+    toy.apply_app(web("web:3", replicas=1))
+    toy.run(60, 2_000)
+    assert toy.living() == ["web/1@None r3 NEW", "web/1@n2 r1 RUNNING"]
+
+
+def test_a_slow_copy_of_the_serving_version_keeps_that_room():
+    toy = Real(nodes=2)
+    toy.apply_app(web(replicas=1))
+    toy.run(30)
+    toy.behaviour = lambda task: (
+        Report(task=task.id, state=TaskState.RUNNING) if task.node == "n2" else None
+    )
+    toy.set_availability("n1", Availability.DRAINING)
+    toy.run(10)
+    copies = [task.id for task in toy.state.tasks_at("n2")]
+    toy.apply_app(web("web:2", replicas=1))
+    toy.run(60, 2_000)
+    assert [task.id for task in toy.state.tasks_at("n2")] == copies != []
+
+
 def test_a_rollback_gets_that_room_before_a_short_deadline():
     spec = replace(web(replicas=1), rollout=RolloutSpec(deadline_ms=30_000))
     toy = Real(nodes=1)

@@ -3,8 +3,9 @@
 from collections.abc import Mapping
 from dataclasses import replace
 
+from controlplane.reconcilers.hopeless_tasks import PLACED_MS
 from controlplane.reconcilers.rebalance import SETTLED_MS, UNEASY_MS, rebalance
-from controlplane.reconcilers.surplus_tasks import ARRIVE_MS, PLACED_MS, handover
+from controlplane.reconcilers.surplus_tasks import ARRIVE_MS, handover
 from controlplane.reconcilers.survey import look
 from controlplane.state.commands import CreateTasks, Single, StopTasks
 from controlplane.state.records import Cause
