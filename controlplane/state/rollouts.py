@@ -199,7 +199,7 @@ def roll_back(state: State, stamp: Stamp, command: RollBack) -> Answer:
         releases.set_status(state, stamp, now, ReleaseStatus.PAUSED, why, blame)
         return Applied(number=now.number)
     way = _way_back(state, now, command)
-    refused = None if way is None else _objection_to_return(state, way.good, way.spec)
+    refused = None if way is None else _objection_to(state, way)
     is_down = way is None and is_down_with_new_secrets(state, now, command.service)
     why = command.cause
     if way is None:
@@ -228,7 +228,7 @@ def may_return_late(state: State, now: Release, command: RollBack) -> bool:
     if now.automatic or now.was_done or is_restored(state, now, command.service):
         return False
     way = _way_back(state, now, command)
-    return way is not None and not _objection_to_return(state, way.good, way.spec)
+    return way is not None and not _objection_to(state, way)
 
 
 def after_rollback(state: State, now: Release, command: RollBack) -> AppSpec:
@@ -252,6 +252,11 @@ class _WayBack(NamedTuple):
     good: Release
     spec: AppSpec
     reason: str
+    objection: str
+
+
+def _objection_to(state: State, way: _WayBack) -> str | None:
+    return way.objection or _objection_to_return(state, way.good, way.spec)
 
 
 def last_good(state: State, now: Release, name: str = "") -> Release | None:
@@ -277,6 +282,7 @@ def _way_back(state: State, now: Release, command: RollBack) -> _WayBack | None:
             spec, who = part, f"{command.service} "
     spec, spared = _sparing(state, now, good, spec, command)
     spec, upgraded = _keeping_upgrades(state, now, good, spec, command)
+    objection = swapped_volumes.of_upgraded(spec, now.spec, command.upgraded)
     spec = removed_work.left_out(state, good, spec)
     if state.rules >= externals.KEEPS_SECRETS_RULES:
         spec = externals.as_stored(state, now.app.environment, spec)
@@ -288,7 +294,7 @@ def _way_back(state: State, now: Release, command: RollBack) -> _WayBack | None:
     why += upgraded
     if state.rules >= NAMES_TRUST_RULES:
         why += _no_longer_allowed(state, now.app.environment, spec)
-    return _WayBack(good, spec, why)
+    return _WayBack(good, spec, why, objection)
 
 
 def _sparing(

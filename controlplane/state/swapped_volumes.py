@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import NamedTuple
 
 from controlplane.state.tables import Release
+from controlplane.state.upgraded_databases import has_same_image
 from orb.combined_specs import by_name, missing
 from orb.data_folders import database_volumes
 from orb.spec import AppSpec, Mount, MountKind, ServiceSpec, VolumeSpec
@@ -38,6 +39,22 @@ def moves_staying(combined: AppSpec, now: AppSpec, back: AppSpec) -> bool:
         if all(one.source != mount.source for one in former):
             return True
     return False
+
+
+def of_upgraded(combined: AppSpec, now: AppSpec, names: Collection[str]) -> str:
+    """Why a rollback must not happen: one of these databases would keep the image that it has
+    *now*, but get its former volume. Empty if none would."""
+    gets = by_name(combined.services)
+    for service, mount in swaps(combined, now, names):
+        is_kept = has_same_image(gets[service.name].task, service.task)
+        if is_kept and mount in database_volumes(service.task):
+            others = ", ".join(one for one in _users(combined, mount.source) if one != service.name)
+            return (
+                f"the new image of {service.name} may have converted its data, but it shares the "
+                f"volume {mount.source} with {others}, and the release has changed that volume; "
+                "apply a corrected manifest, or `undo` if the old image can read the former volume"
+            )
+    return ""
 
 
 def of_undo(

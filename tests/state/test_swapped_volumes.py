@@ -97,6 +97,39 @@ def test_a_rollback_keeps_a_new_image_if_only_a_second_volume_is_another_one():
     assert upgraded_since(State(), SHOP, app(1, None), app(2, bound("/dumps"))) == ["db"]
 
 
+def rolled_back(old, new, users):
+    state = declared(shop(old, users, "web"), shop(new, users, "web", version=2))
+    do(state, RollBack(app=SHOP, number=2, cause="web failed", service="web", upgraded=("db",)))
+    return current(state)
+
+
+NAMED = [replace(bound(one), outside_name="pg") for one in ("/pg17", "/pg18")]
+
+
+@pytest.mark.parametrize(("old", "new"), [NAMED, MOVES[2], MOVES[3]])
+def test_no_rollback_starts_a_new_image_on_the_former_volume(old, new):
+    release = rolled_back(old, new, "db backup")
+    assert (release.number, release.status, release.message) == (
+        2,
+        S.FAILED,
+        (
+            "web failed; no way back to 1: the new image of db may have converted its data, but it "
+            "shares the volume data with backup, and the release has changed that volume; apply a "
+            "corrected manifest, or `undo` if the old image can read the former volume"
+        ),
+    )
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "users"), [(*NAMED, "db"), *((*pair, "db backup") for pair in SAME[1:])]
+)
+def test_a_rollback_goes_on_if_the_new_image_keeps_its_data(old, new, users):
+    images = {
+        one.name: one.task.container.image for one in rolled_back(old, new, users).spec.services
+    }
+    assert (images["db"], images["web"]) == ("postgres:2", "web:1")
+
+
 def test_a_dependency_does_not_return_to_the_volume_that_has_its_former_key():
     first = shop("site", "backup", "web")
     web = replace(first.services[1], depends_on=(Dependency(service="backup"),))
