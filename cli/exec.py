@@ -74,6 +74,9 @@ def exec_(
     The name of a service stands for its first ready replica. If replicas have their own data, name
     one for a dump or a restore. Exits with the code of the command.
 
+    During a release without steps, the name of a service stands for its new version. Without -t,
+    the command waits for that until two minutes after the release.
+
     Do not use -t for a dump or other data: a terminal changes the bytes.
     """
     from cli.terminal import has_input, is_redirected  # imports asyncio, which help does without

@@ -81,7 +81,7 @@ OPTIONS_INSTEAD: Final[Mapping[str, Mapping[str, str]]] = {
     },
     "events": {"--json": "write `-o json`"},
     "exec": {
-        "-d": "write `orbctl exec web -- sh -c 'COMMAND &'`",
+        "-d": "write `orbctl exec web -- sh -c 'COMMAND >/dev/null 2>&1 &'`",
         "--env-file": "write each variable as `--env NAME=VALUE`",
     },
     "get": {

@@ -5,7 +5,8 @@ import shlex
 from collections.abc import AsyncIterator, Sequence
 from typing import Final
 
-from controlplane.api.names import Asked, other_data, running
+from controlplane.api.exec_in_release import target_of
+from controlplane.api.names import Asked
 from controlplane.api.reading import Parts, Reading
 from controlplane.dispatcher.relays import ExecRelay
 from controlplane.edge import Context
@@ -45,10 +46,12 @@ async def execute(
     """Run the command in the first message, and log who runs it. Raises OrbError."""
     start = await _start(requests)
     look = await reading.look(stale=False)
-    asked = Asked(start.environment, start.name)
-    task = running(look, asked)
-    assert task.node is not None, "what runs has a node"  # noqa: S101 - `running` chose it
-    warning = other_data(look.state, asked, task)
+    target = target_of(look, Asked(start.environment, start.name), may_wait=start.may_wait)
+    if isinstance(target, str):
+        await context.write(pb.ExecOutput(awaited=target))
+        return
+    task, warning = target
+    assert task.node is not None, "what runs has a node"  # noqa: S101 - `target_of` chose it
     started = pb.ExecStarted(replica=task.replica.name, node=task.node, warning=warning)
     wish = agent_pb2.StartExec(
         task=task.id,

@@ -748,7 +748,7 @@ class SearchLogsRequest(_message.Message):
     def __init__(self, environment: _Optional[str] = ..., name: _Optional[str] = ..., pattern: _Optional[str] = ..., ignore_case: _Optional[bool] = ..., since: _Optional[int] = ..., limit: _Optional[int] = ..., only_environment: _Optional[bool] = ...) -> None: ...
 
 class ExecStart(_message.Message):
-    __slots__ = ("environment", "name", "command", "tty", "stdin", "rows", "columns", "hook")
+    __slots__ = ("environment", "name", "command", "tty", "stdin", "rows", "columns", "hook", "may_wait")
     ENVIRONMENT_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     COMMAND_FIELD_NUMBER: _ClassVar[int]
@@ -757,6 +757,7 @@ class ExecStart(_message.Message):
     ROWS_FIELD_NUMBER: _ClassVar[int]
     COLUMNS_FIELD_NUMBER: _ClassVar[int]
     HOOK_FIELD_NUMBER: _ClassVar[int]
+    MAY_WAIT_FIELD_NUMBER: _ClassVar[int]
     environment: str
     name: str
     command: _containers.RepeatedScalarFieldContainer[str]
@@ -765,7 +766,8 @@ class ExecStart(_message.Message):
     rows: int
     columns: int
     hook: _types_pb2.Hook
-    def __init__(self, environment: _Optional[str] = ..., name: _Optional[str] = ..., command: _Optional[_Iterable[str]] = ..., tty: _Optional[bool] = ..., stdin: _Optional[bool] = ..., rows: _Optional[int] = ..., columns: _Optional[int] = ..., hook: _Optional[_Union[_types_pb2.Hook, _Mapping]] = ...) -> None: ...
+    may_wait: bool
+    def __init__(self, environment: _Optional[str] = ..., name: _Optional[str] = ..., command: _Optional[_Iterable[str]] = ..., tty: _Optional[bool] = ..., stdin: _Optional[bool] = ..., rows: _Optional[int] = ..., columns: _Optional[int] = ..., hook: _Optional[_Union[_types_pb2.Hook, _Mapping]] = ..., may_wait: _Optional[bool] = ...) -> None: ...
 
 class Resize(_message.Message):
     __slots__ = ("rows", "columns")
@@ -788,16 +790,18 @@ class ExecInput(_message.Message):
     def __init__(self, start: _Optional[_Union[ExecStart, _Mapping]] = ..., data: _Optional[bytes] = ..., end: _Optional[bool] = ..., resize: _Optional[_Union[Resize, _Mapping]] = ...) -> None: ...
 
 class ExecOutput(_message.Message):
-    __slots__ = ("stdout", "stderr", "exit_code", "started")
+    __slots__ = ("stdout", "stderr", "exit_code", "started", "awaited")
     STDOUT_FIELD_NUMBER: _ClassVar[int]
     STDERR_FIELD_NUMBER: _ClassVar[int]
     EXIT_CODE_FIELD_NUMBER: _ClassVar[int]
     STARTED_FIELD_NUMBER: _ClassVar[int]
+    AWAITED_FIELD_NUMBER: _ClassVar[int]
     stdout: bytes
     stderr: bytes
     exit_code: int
     started: ExecStarted
-    def __init__(self, stdout: _Optional[bytes] = ..., stderr: _Optional[bytes] = ..., exit_code: _Optional[int] = ..., started: _Optional[_Union[ExecStarted, _Mapping]] = ...) -> None: ...
+    awaited: str
+    def __init__(self, stdout: _Optional[bytes] = ..., stderr: _Optional[bytes] = ..., exit_code: _Optional[int] = ..., started: _Optional[_Union[ExecStarted, _Mapping]] = ..., awaited: _Optional[str] = ...) -> None: ...
 
 class ExecStarted(_message.Message):
     __slots__ = ("replica", "node", "warning")

@@ -101,6 +101,8 @@ class FakeCluster:
     """Each answers one call, before *description* does."""
     history: pb.HistoryReply = field(default_factory=pb.HistoryReply)
     exec_replies: list[pb.ExecOutput] = field(default_factory=list)
+    exec_waits: int = 0
+    """How often a command is told to ask again."""
     exec_inputs: list[pb.ExecInput] = field(default_factory=list)
     exec_break: Refusal | None = None
     """The error that ends a command after its replies."""
@@ -350,6 +352,10 @@ class FakeControl(ControlServicer):
     ) -> Iterator[pb.ExecOutput]:
         first = next(request_iterator)
         self._note("Exec", first, context)
+        if first.start.may_wait and self.cluster.exec_waits:
+            self.cluster.exec_waits -= 1
+            yield pb.ExecOutput(awaited="waiting until web runs the version of release 2")
+            return
         if first.start.stdin:
             yield pb.ExecOutput(started=pb.ExecStarted(replica=first.start.name, node="n1"))
             for item in request_iterator:

@@ -206,6 +206,7 @@ def test_a_command_may_have_a_user_a_folder_and_variables(
         command=["orb: the servers are too old for -u, -w and --env"],
         rows=request.start.rows,
         columns=request.start.columns,
+        may_wait=True,
         hook=types_pb2.Hook(
             command=["ls", "-u"],
             user="app:staff",

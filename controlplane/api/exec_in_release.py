@@ -1,0 +1,83 @@
+"""Chooses the task for a command while a release replaces the tasks of its service.
+
+A script that runs a migration right after `up -d` means the new version, as with Compose.
+"""
+
+from typing import Final, NamedTuple
+
+from controlplane.api.look import Look
+from controlplane.api.names import Asked, other_data, replicas_of, resolve, running
+from controlplane.state import releases
+from controlplane.state.former_revisions import data_of, is_outgoing
+from controlplane.state.shares import is_in_steps
+from controlplane.state.tables import Service, State, Task
+from orb.ids import AppKey, Millis, ServiceKey
+from orb.lifecycle import NodeStatus, ReleaseStatus, TaskState
+
+AWAITED_MS: Final = Millis(120_000)
+"""For this time after its release, commands wait for a new version. Later they run in the old one,
+with a warning: a release that is stuck must not hold up its repair."""
+
+
+class Target(NamedTuple):
+    """The *task* for a command; a *warning* if the caller may mean another one."""
+
+    task: Task
+    warning: str
+
+
+def target_of(look: Look, asked: Asked, *, may_wait: bool) -> Target | str:
+    """The target, or why the caller should ask again. Raises NotFound, InvalidInput, Conflict."""
+    state, service = look.state, _named_service(look.state, asked)
+    if service is not None and _is_replaced(state, service):
+        if (task := _newest(state, asked, service)) is not None:
+            return Target(task, "")
+        if may_wait and 0 <= look.now - service.since < AWAITED_MS:
+            name = service.key.service
+            return f"waiting until {name} runs the version of release {service.release}"
+    task = running(look, asked)
+    return Target(task, other_data(state, asked, task) or _outdated(state, task))
+
+
+def _named_service(state: State, asked: Asked) -> Service | None:
+    """The service that the name stands for; None for a replica, or an app with several."""
+    key = resolve(state, asked).key
+    if isinstance(key, AppKey) and len(names := state.services_of_app.get(key, ())) == 1:
+        key = ServiceKey(*key, *names)
+    return state.services[key] if isinstance(key, ServiceKey) else None
+
+
+def _is_replaced(state: State, service: Service) -> bool:
+    """Whether a release may be starting its tasks. During steps, the old version stays."""
+    release = releases.current(state, service.key.owner)
+    if release is None or release.status is not ReleaseStatus.ROLLING:
+        return False
+    has_replicas = service.spec.replicas > 0 or service.spec.is_global
+    is_apart = service.spec.is_job or is_outgoing(state, service.key) or is_in_steps(service)
+    return has_replicas and not is_apart
+
+
+def _newest(state: State, asked: Asked, service: Service) -> Task | None:
+    """A task of the newest revision that runs. It need not be ready: it may lack that migration.
+    If replicas have their own data, only the first one counts."""
+    keys = sorted(replicas_of(state, asked))
+    has_data = service.is_stateful or data_of(service.spec.task)
+    tasks = (task for key in (keys[:1] if has_data else keys) for task in state.tasks_in(key))
+    runs = (task for task in tasks if task.wanted and task.state is TaskState.RUNNING)
+    new = (task for task in runs if task.revision == service.revision and _answers(state, task))
+    return min(new, key=lambda task: (not task.ready, task.replica, task.id), default=None)
+
+
+def _answers(state: State, task: Task) -> bool:
+    node = None if task.node is None else state.nodes.get(task.node)
+    return node is not None and node.status is NodeStatus.READY
+
+
+def _outdated(state: State, task: Task) -> str:
+    service = state.services.get(task.replica.owner)
+    if service is None or task.revision == service.revision or not _is_replaced(state, service):
+        return ""
+    return (
+        f"the command runs in the old version of {task.replica.name}, and ends when release "
+        f"{service.release} replaces that: `orbctl wait` waits for the new one"
+    )

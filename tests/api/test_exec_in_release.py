@@ -1,0 +1,94 @@
+"""A command right after a release runs in the new version, as after `docker compose up -d`."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.api.exec_in_release import AWAITED_MS, target_of
+from controlplane.api.names import Asked
+from orb.errors import Conflict
+from orb.lifecycle import TaskState
+from orb.traffic import RolloutSpec
+from orb.work import Report
+from tests.api.looks import a_look
+from tests.factories import a_service_spec, a_task_spec, a_volume
+from tests.reconcilers.test_joiners import Real
+
+WAITS = "waiting until web runs the version of release 2"
+OLD = (
+    "the command runs in the old version of web/1, and ends when release 2 replaces that: "
+    "`orbctl wait` waits for the new one"
+)
+
+
+def web(version, replicas=1, mounts=(), **changes):
+    task = a_task_spec(image=f"web:{version}", mounts=mounts)
+    return replace(a_service_spec(replicas=replicas, task=task), **changes)
+
+
+def released(state, **changes):
+    """The second release of web, whose new tasks get no further than *state*."""
+    toy = Real(nodes=2)
+    toy.apply_app(web(1, **changes))
+    toy.run(30)
+    toy.behaviour = lambda task: Report(task=task.id, state=state) if task.revision == 2 else None
+    toy.apply_app(web(2, **changes))
+    return toy
+
+
+def target(toy, name="web", *, may_wait=True, later_ms=0):
+    look = replace(a_look(toy.state), now=toy.now + later_ms)
+    found = target_of(look, Asked("default", name), may_wait=may_wait)
+    if isinstance(found, str):
+        return found
+    return found.task.replica.name, found.task.revision, found.warning
+
+
+@pytest.mark.parametrize("name", ["web", "shop"])
+@pytest.mark.parametrize("mounts", [(), (a_volume(),)])
+@pytest.mark.parametrize("passes", [0, 5])
+def test_it_waits_until_the_new_version_runs(name, mounts, passes):
+    toy = released(TaskState.PREPARING, mounts=mounts)
+    toy.run(passes)
+    assert target(toy, name) == WAITS
+
+
+@pytest.mark.parametrize("replicas", [1, 3])
+def test_the_new_version_need_not_be_ready(replicas):
+    toy = released(TaskState.RUNNING, replicas=replicas)
+    toy.run(5)
+    assert target(toy)[1:] == (2, "")
+
+
+@pytest.mark.parametrize(
+    "asking", [{"name": "web/1"}, {"may_wait": False}, {"later_ms": AWAITED_MS}]
+)
+def test_a_command_that_does_not_wait_gets_a_warning(asking):
+    toy = released(TaskState.PREPARING)
+    toy.run(5)
+    assert target(toy, **asking) == ("web/1", 1, OLD)
+
+
+def test_a_new_replica_with_other_data_is_not_taken_for_the_first():
+    toy = released(TaskState.RUNNING, replicas=2, mounts=(a_volume(),))
+    toy.behaviour = lambda task: (
+        Report(task=task.id, state=TaskState.PREPARING)
+        if (task.revision, task.replica.number) == (2, 1)
+        else None
+    )
+    spec = web(2, replicas=2, mounts=(a_volume(),))
+    toy.apply_app(replace(spec, update=replace(spec.update, parallelism=2)))
+    toy.run(10)
+    assert "web/2@n2 r2 RUNNING" in toy.living()
+    assert target(toy).startswith("waiting until web runs")
+
+
+def test_the_old_version_stays_the_target_during_steps():
+    toy = released(TaskState.RUNNING, rollout=RolloutSpec(steps=(10, 100), approve=True))
+    toy.run(5)
+    assert target(toy) == ("web/1", 1, "")
+
+
+def test_nothing_waits_for_a_service_without_replicas():
+    with pytest.raises(Conflict):
+        target(released(TaskState.RUNNING, replicas=0))
