@@ -1,4 +1,5 @@
-"""Removes images that Orb has pulled and that no kept release needs.
+"""Removes images that Orb has pulled and that no kept release needs; on a disk that is nearly
+full, also those of older releases.
 
 A ledger lists these images and when each was last needed. Images of other programs are never
 removed, nor are images whose entry in the ledger is unreadable.
@@ -25,7 +26,7 @@ ANSWER_SECONDS_MAX: Final = 60.0
 """A server that does not answer in this time does not support the question: nothing is removed."""
 LOW_SHARE: Final = 0.15
 """If less than this share of the images' disk or of its inodes is free, unneeded images are removed
-early."""
+early, and then those of older releases."""
 FRESH_MS: Final = Millis(3_600_000)
 """An image may arrive before the release that needs it, so it is kept for at least this time."""
 ASKED_MAX: Final = 1_000
@@ -124,7 +125,7 @@ class ImageCleanup:
         self._tell = tell
         self._unused_ms = max(FRESH_MS, days * DAY_MS)
         self._low_share = low_share
-        self._answer: asyncio.Future[Sequence[str]] | None = None
+        self._answer: asyncio.Future[tuple[Sequence[str], Sequence[str]]] | None = None
         self.further_names: Callable[[str], Sequence[str]] = lambda _: ()
         """The names that Orb has given an image besides that in the ledger."""
 
@@ -137,18 +138,25 @@ class ImageCleanup:
             except RuntimeFailure as failure:
                 log.warning("old images were not removed", why=str(failure))
 
-    def answered(self, unneeded: Sequence[str]) -> None:
-        """Accept a server's answer: which of the images no release needs."""
+    def answered(self, unneeded: Sequence[str], spare: Sequence[str] = ()) -> None:
+        """Accept a server's answer: which of the images no release needs, or only older ones."""
         if self._answer is not None and not self._answer.done():
-            self._answer.set_result(unneeded)
+            self._answer.set_result((unneeded, spare))
 
     async def clean(self) -> None:
         """Remove all images that are due. Raises RuntimeFailure."""
         unneeded = await self._unneeded()
-        old = await self._old(unneeded) if unneeded else []
-        due = await self._unshared(await self._unneeded_by_id(old))
+        await self._remove(await self._old(unneeded) if unneeded else [])
+        if self._ledger.images and await self._is_low():
+            await self._remove(await self._spare(), for_room=True)
+
+    async def _remove(self, old: Sequence[Brought], *, for_room: bool = False) -> None:
+        """Remove the *old* images; *for_room*: only until the disk has enough."""
+        due = await self._unshared(await self._unneeded_by_id(old, with_spare=for_room))
         # The digest of a pull goes last: it stays as long as the image has another name.
         for pin in sorted(due, key=lambda one: not (is_identity(one) or self.further_names(one))):
+            if for_room and not await self._is_low():
+                return
             image = self._ledger.images.get(pin)
             if image is None or image not in old:  # a task has needed it in the meantime
                 continue
@@ -157,26 +165,41 @@ class ImageCleanup:
             except RuntimeFailure as failure:
                 log.debug("an old image could not be removed", image=image.name, why=str(failure))
                 continue
-            if is_gone:
+            if is_gone and for_room:
+                log.warning(
+                    "the disk is nearly full: removed an old release's image", image=image.name
+                )
+            elif is_gone:
                 log.info("removed an image that no release needs", image=image.name)
             self._ledger.gone(pin)
 
     async def _old(self, pins: Iterable[str]) -> list[Brought]:
         """Those of the images that nothing has needed for long enough."""
-        folder, _ = await self._store.folders()
-        is_low = _free_share(folder) < self._low_share
-        age_ms = FRESH_MS if is_low else self._unused_ms
+        age_ms = FRESH_MS if await self._is_low() else self._unused_ms
         before = self._clock.now() - age_ms
         images = filter(None, map(self._ledger.images.get, pins))
         return [image for image in images if image.needed_at <= before]
 
-    async def _unneeded_by_id(self, images: Sequence[Brought]) -> Sequence[str]:
+    async def _is_low(self) -> bool:
+        folder, _ = await self._store.folders()
+        return _free_share(folder) < self._low_share
+
+    async def _spare(self) -> list[Brought]:
+        """The images that only older releases need, in the order in which they came."""
+        images = [*self._ledger.images.values()][:ASKED_MAX]
+        answer = await self._exchange([one.pin for one in images])
+        spare = set() if answer is None else {*answer[1]}
+        return [one for one in images if one.pin in spare]
+
+    async def _unneeded_by_id(
+        self, images: Sequence[Brought], *, with_spare: bool
+    ) -> Sequence[str]:
         """The pins of those that no kept release needs by their ID either. A pulled image is not
         sent again if a release has it as a build, so the ledger lacks that ID."""
         found = {one.pin: await self._identity(one.pin) for one in images}
         identities = {pin: one for pin, one in found.items() if one not in {"", pin}}
         asked = sorted({*identities.values()})[:ASKED_MAX]
-        if (unneeded := await self._ask(asked) if asked else set()) is None:
+        if (unneeded := await self._ask(asked, with_spare=with_spare) if asked else set()) is None:
             return ()
         kept = [pin for pin, one in identities.items() if one not in unneeded]
         await self._ledger.all_needed(kept, self._clock.now())
@@ -213,13 +236,20 @@ class ImageCleanup:
             found += (pin for pin in asked if pin in unneeded)
         return found
 
-    async def _ask(self, pins: Sequence[str]) -> set[str] | None:
-        """Those that no kept release needs; None: no server has answered."""
+    async def _ask(self, pins: Sequence[str], *, with_spare: bool = False) -> set[str] | None:
+        """Those that no kept release needs, or *with_spare* no recent one; None: no server has
+        answered."""
+        if (answer := await self._exchange(pins)) is None:
+            return None
+        unneeded, spare = answer
+        return {*unneeded, *(spare if with_spare else ())}
+
+    async def _exchange(self, pins: Sequence[str]) -> tuple[Sequence[str], Sequence[str]] | None:
         self._answer = asyncio.get_running_loop().create_future()
         self._tell(pb.AgentMessage(held_images=pb.HeldImages(pins=pins)))
         try:
             async with asyncio.timeout(ANSWER_SECONDS_MAX):
-                return set(await self._answer)
+                return await self._answer
         except TimeoutError:
             return None
         finally:

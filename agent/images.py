@@ -151,6 +151,10 @@ class Images:
         say(f"pulling the image {image} from {host}")
         try:
             await store.pull(pinned_name(image, pin), assignment.spec.placement.platform, login)
+        except asyncio.CancelledError:
+            if pin:  # the pull outlives its task
+                self._ledger.brought(pin, pinned_name(image, pin), self._clock.now())
+            raise
         except RuntimeFailure as failure:
             if failure.temporary and not failure.image_missing:  # an error of the engine
                 raise
@@ -309,7 +313,8 @@ class Images:
                         wait.over.set()
             case "unneeded_images":
                 if self._cleanup:
-                    self._cleanup.answered(message.unneeded_images.pins)
+                    told = message.unneeded_images
+                    self._cleanup.answered(told.pins, told.spare)
             case _:
                 return
 

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from typing import Final, NamedTuple
 
+from controlplane.dispatcher.recent_images import recent_pins
 from controlplane.dispatcher.relays import Tell
 from controlplane.state.tables import State
 from orb.clock import Clock
@@ -113,7 +114,7 @@ class Questions:
 
 
 class ImageNeeds:
-    """Tells nodes which of their images no release needs."""
+    """Tells nodes which of their images no release needs, or only an older one."""
 
     def __init__(self, state: State, tell: Tell, clock: Clock) -> None:
         self._state = state
@@ -122,6 +123,7 @@ class ImageNeeds:
         self._asked: dict[NodeName, tuple[str, ...]] = {}
         self._wake = asyncio.Event()
         self._needed: frozenset[str] = frozenset()
+        self._spare: frozenset[str] = frozenset()
         self._known_at_s: float | None = None
 
     def ask(self, node: NodeName, pins: Iterable[str]) -> None:
@@ -148,10 +150,12 @@ class ImageNeeds:
             while self._asked:
                 node, pins = self._asked.popitem()
                 unneeded = [pin for pin in pins if pin not in self._needed]
-                if unneeded and newest is None:
+                spare = [pin for pin in pins if pin in self._spare]
+                if (unneeded or spare) and newest is None:
                     newest = self._in_specs()  # no await follows until all are answered
                 answer = pb.UnneededImages(
-                    pins=[pin for pin in unneeded if newest is None or pin not in newest]
+                    pins=[pin for pin in unneeded if pin not in (newest or ())],
+                    spare=[pin for pin in spare if pin not in (newest or ())],
                 )
                 try:
                     self._tell(node, pb.ServerMessage(unneeded_images=answer))
@@ -167,12 +171,16 @@ class ImageNeeds:
         if self._known_at_s is not None and now_s - self._known_at_s < KNOWN_FOR_S:
             return
         needed: set[str] = set()
+        recent: set[str] = set()
         for number, app in enumerate(list(self._state.releases)):
-            for release in self._state.releases.get(app, {}).values():
+            releases = self._state.releases.get(app, {})
+            for release in releases.values():
                 needed |= _pins(release.spec)
+            recent |= recent_pins(releases)
             if number % APPS_AT_ONCE == 0:
                 await asyncio.sleep(0)
         self._needed, self._known_at_s = frozenset(needed) | self._in_specs(), now_s
+        self._spare = frozenset(needed - recent)
 
 
 def _pins(spec: AppSpec) -> set[str]:

@@ -392,10 +392,12 @@ class HeldImages(_message.Message):
     def __init__(self, pins: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class UnneededImages(_message.Message):
-    __slots__ = ("pins",)
+    __slots__ = ("pins", "spare")
     PINS_FIELD_NUMBER: _ClassVar[int]
+    SPARE_FIELD_NUMBER: _ClassVar[int]
     pins: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, pins: _Optional[_Iterable[str]] = ...) -> None: ...
+    spare: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, pins: _Optional[_Iterable[str]] = ..., spare: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class StartSendImage(_message.Message):
     __slots__ = ("stream", "pin")

@@ -28,6 +28,7 @@ class Bench:
         self.theirs = self.store.add("theirs:v1", THEIRS)
         self.ledger = ImageLedger(folder)
         self.needed = needed
+        self.spare: set[str] = set()
         self.asked: list[list[str]] = []
         self.cleanup = ImageCleanup(self.store, self.ledger, LoopClock(), self.tell, 7, low_share)
 
@@ -35,7 +36,9 @@ class Bench:
         pins = list(message.held_images.pins)
         self.asked.append(pins)
         unneeded = [pin for pin in pins if pin not in self.needed]
-        asyncio.get_running_loop().call_soon(self.cleanup.answered, unneeded)
+        asyncio.get_running_loop().call_soon(
+            self.cleanup.answered, unneeded, [*self.spare & {*pins}]
+        )
 
     def begin(self) -> None:
         now = LoopClock().now()
@@ -310,3 +313,40 @@ def test_a_digest_with_a_further_name_goes_before_the_others(tmp_path):
         assert removed == pins[::-1]
 
     story(Bench(tmp_path, needed=set()), tell)
+
+
+@pytest.mark.parametrize(
+    ("spare", "fitting", "left"),
+    [
+        ("old new", 3, [OLD, NEW, THEIRS]),
+        ("old new", 2, [NEW, THEIRS]),
+        ("old new", 0, [THEIRS]),
+        ("new", 0, [OLD, THEIRS]),
+        ("", 0, [OLD, NEW, THEIRS]),
+    ],
+)
+def test_images_of_older_releases_go_until_the_disk_has_room(
+    tmp_path, monkeypatch, spare, fitting, left
+):
+    bench = Bench(tmp_path, needed=set(), low_share=0.15)
+    bench.needed.update({bench.old, bench.new})
+    bench.spare.update(getattr(bench, name) for name in spare.split())
+    monkeypatch.setattr("agent.image_cleanup._free_share", lambda _: len(bench.left) <= fitting)
+    story(bench, lambda bench: bench.cleanup.clean())
+    assert bench.left == left
+
+
+@pytest.mark.parametrize(("is_spare", "left"), [(False, [OLD, NEW, THEIRS]), (True, [NEW, THEIRS])])
+def test_a_pull_of_an_older_release_stays_if_a_recent_one_has_its_id(tmp_path, is_spare, left):
+    bench, pulled = Bench(tmp_path, needed=set(), low_share=2), "old@sha256:pulled"
+    bench.store.names[pulled] = bench.old
+    bench.needed.update({pulled, bench.old, bench.new})
+    bench.spare.update({pulled, bench.old} if is_spare else {pulled})
+
+    async def tell(bench: Bench) -> None:
+        bench.ledger.gone(bench.old)
+        bench.ledger.brought(pulled, pulled, LoopClock().now())
+        await bench.cleanup.clean()
+
+    story(bench, tell)
+    assert bench.left == left

@@ -785,3 +785,23 @@ def test_a_received_image_is_reserved_before_its_first_task(tmp_path: Path) -> N
         assert bench.store.reserved == {"app:v1": PIN}
 
     with_bench(tmp_path, story)
+
+
+def test_an_image_is_recorded_if_its_task_ends_during_the_pull(tmp_path: Path) -> None:
+    pin, has_begun = f"app@{PIN}", asyncio.Event()
+
+    class Slow(FakeImages):
+        async def pull(self, *_: object) -> None:
+            has_begun.set()
+            await asyncio.Event().wait()
+
+    async def story(bench: Bench) -> None:
+        waiting = asyncio.ensure_future(bench.have(pinned(pin)))
+        await bench.asked()
+        bench.images.take(pb.ServerMessage(login=pb.Login(task=1, host="docker.io")))
+        await has_begun.wait()
+        waiting.cancel()
+        await asyncio.wait([waiting])
+        assert [*bench.images._ledger.images] == [pin]
+
+    with_bench(tmp_path, story, Slow())

@@ -4,14 +4,18 @@ import asyncio
 from collections.abc import ValuesView
 from dataclasses import replace
 
+import pytest
+
 from controlplane.dispatcher.image_questions import KNOWN_FOR_S, ImageNeeds
 from controlplane.state.apply import apply
 from controlplane.state.commands import ApplyApp, Entry
 from controlplane.state.tables import SpecKey, State
 from orb.ids import NodeName
+from orb.lifecycle import ReleaseStatus
 from orb.spec import AppSpec, TaskSpec
 from orb.v1 import agent_pb2 as pb
 from tests.factories import NOW, a_service_spec, a_task_spec, an_app_spec
+from tests.state.test_rollouts import SHOP, declare
 from tests.virtual_time import LoopClock, run
 
 N1 = NodeName("n1")
@@ -100,3 +104,37 @@ def test_many_nodes_that_ask_at_once_cost_one_look_at_what_runs() -> None:
 
     run(story())
     assert (len(told), specs.looks) == (100, 2)
+
+
+@pytest.mark.parametrize(
+    ("history", "later", "spare"),
+    [
+        ("a b c d e", "", "ab"),
+        ("a b c d d d", "", "a"),
+        ("a b c! d e", "", "ac"),
+        ("a b c d! e f! 1!", "", "a"),
+        ("a! b! c! d!", "", ""),
+        ("a b c d e", "a", "b"),
+    ],
+)
+def test_only_images_beyond_the_last_good_ones_are_spare(history, later, spare):
+    """`!` marks a release that has failed. The *later* one comes after the list was made."""
+    state, told = State(), []
+    for word in history.split():
+        status = ReleaseStatus.FAILED if "!" in word else ReleaseStatus.DONE
+        spec = with_image(word[0])
+        counted = replace(spec.services[0], replicas=len(state.releases.get(SHOP, ())) + 1)
+        declare(state, replace(spec, services=(counted,)), status=status)
+
+    async def story() -> None:
+        needs = ImageNeeds(state, lambda _, message: told.append(message), LoopClock())
+        working = asyncio.ensure_future(needs.run())
+        for digit in ("", later):
+            if digit:
+                declare(state, with_image(digit))
+            needs.ask(N1, map(pin, "abcdef1"))
+            await asyncio.sleep(1)
+        working.cancel()
+
+    run(story())
+    assert told[-1].unneeded_images.spare == [*map(pin, spare)]
