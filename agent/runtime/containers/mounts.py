@@ -205,7 +205,7 @@ def _volume_options(mount: Mount, volumes: OwnVolumes) -> Mapping[str, object]:
 
 
 def with_files(
-    body: Mapping[str, object], assignment: Assignment, places: Places | None
+    api_version: str, body: Mapping[str, object], assignment: Assignment, places: Places | None
 ) -> Mapping[str, object]:
     """The body of `POST /containers/create` with the config and secret files. Raises
     RuntimeFailure."""
@@ -216,8 +216,12 @@ def with_files(
         raise RuntimeFailure("this agent has no folder for configs and secrets")
     host = cast("Mapping[str, object]", body["HostConfig"])
     mounts = cast("list[object]", host.get("Mounts") or [])
+    bind: dict[str, object] = {"Type": "bind", "ReadOnly": True}
+    if at_least(api_version, READ_ONLY_RECURSIVE):
+        # A recursive read-only mount keeps the `noexec` of /run, so that no script could run.
+        bind["BindOptions"] = {_RECURSIVE["writable"]: True}
     files: list[object] = [
-        {"Type": "bind", "Source": str(path), "Target": grant.target, "ReadOnly": True}
+        {**bind, "Source": str(path), "Target": grant.target}
         for grant, path in places.files(assignment.task, grants)
     ]
     return {**body, "HostConfig": {**host, "Mounts": [*mounts, *files]}}

@@ -352,7 +352,7 @@ class DockerRuntime:
         assignment = await self._new.fill(assignment, names)
         known = (api.api_version, self._owner, assignment, self._address, networks)
         body = container_body(*known, names)
-        body = with_files(body, assignment, self._places)
+        body = with_files(api.api_version, body, assignment, self._places)
         body = with_joined(by_engine(body) if self._openings else body, container, joined)
         body = await in_slice(self._engine, body)
         body = {**body, "Image": await self._images.name_of(container)}
