@@ -22,7 +22,7 @@ from controlplane.state.former_revisions import (
     good_revisions,
     left_by_rollback,
 )
-from controlplane.state.last_tasks import ended_by_itself, has_succeeded, runs_once
+from controlplane.state.last_tasks import ended_by_itself, has_succeeded, is_periodic, runs_once
 from controlplane.state.shares import is_in_steps
 from controlplane.state.sidecars import is_forbidden_copy
 from controlplane.state.tables import ENDED_TASKS_PER_REPLICA_MAX, Service, State, Task
@@ -45,7 +45,7 @@ def returns_to(
     *status* is that of the current release.
     """
     is_forbidden = is_forbidden_copy(state, place.service, revision, place.number)
-    is_updated = keeps_new_version(state, place.replica.key, revision)
+    is_updated = keeps_new_version(state, place.replica.key, revision) or _has_run_anew(place)
     is_alone = has_none_to_join(state, place, revision)
     if is_forbidden or is_updated or is_alone or has_finished_with(state, place, revision, now):
         return False
@@ -74,6 +74,13 @@ def returns_to(
             return is_beside or not place.wanted or (is_paused and _only_waited_beside(place, last))
         return may_return and place.ended[-1] is not last  # they take turns until one can start
     return is_beside or may_return
+
+
+def _has_run_anew(place: Place) -> bool:
+    """Whether it is a periodic task whose newest revision has succeeded. Between its runs it has no
+    task, like a replica that waits for its update."""
+    new = (task for task in place.ended if task.revision == place.service.revision)
+    return is_periodic(place.service.spec) and any(map(has_succeeded, new))
 
 
 def _wakes_in_vain(place: Place, revision: int, status: ReleaseStatus, now: Millis) -> bool:

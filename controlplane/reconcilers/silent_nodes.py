@@ -26,7 +26,7 @@ from controlplane.state.agent_versions import has_first_agent
 from controlplane.state.commands import COPIES_MAX, CreateTasks, LoseTasks, SetNodeStatus
 from controlplane.state.finishing import may_still_finish
 from controlplane.state.kept_databases import may_be_kept, stays_with_database, with_joined
-from controlplane.state.last_tasks import runs_once
+from controlplane.state.last_tasks import is_periodic, runs_once
 from controlplane.state.own_commands import SetBrake
 from controlplane.state.records import Cause
 from controlplane.state.tables import Node, Service, Task
@@ -297,7 +297,8 @@ def may_have_stand_in(service: Service) -> bool:
     """Whether two copies do no harm and the service may run on any node."""
     spec = service.spec
     has_data = service.is_stateful or sole_writers.folders(service, spec.task)
-    return not (has_data or spec.is_global or runs_once(spec) or may_still_finish(service))
+    is_work = runs_once(spec) or is_periodic(spec) or may_still_finish(service)
+    return not (has_data or spec.is_global or is_work)
 
 
 def informed_at(survey: Survey, wait_ms: int | None = None) -> Millis:

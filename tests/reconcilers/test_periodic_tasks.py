@@ -10,14 +10,22 @@ from controlplane.api.services import service_view
 from controlplane.api.status import status
 from controlplane.reconcilers.health import Health, health_of
 from controlplane.reconcilers.next_steps import next_step
-from controlplane.state.commands import ApplyApp
+from controlplane.state.commands import ApplyApp, Steering, SteerRollout
 from controlplane.state.tables import Task
 from orb.ids import Millis, ReplicaKey
 from orb.lifecycle import Availability, ReleaseStatus, TaskState
 from orb.spec import Dependency, Healthcheck, Mode, Placement, Port, RestartPolicy, ServiceSpec
+from orb.traffic import RolloutSpec
 from orb.work import Report
 from tests.api.looks import a_look
-from tests.factories import a_service_key, a_service_spec, a_task_spec, an_app_spec, some_resources
+from tests.factories import (
+    a_service_key,
+    a_service_spec,
+    a_task_spec,
+    a_volume,
+    an_app_spec,
+    some_resources,
+)
 from tests.reconcilers.settling import Toy, failed, runs_well
 
 HOUR_S = 3_600
@@ -216,3 +224,34 @@ def test_others_may_use_its_room_between_two_runs() -> None:
     toy.do(ApplyApp(environment="default", spec=other))
     toy.run(10)
     assert status(toy.look(), Filter()).problems == ()
+
+
+@pytest.mark.parametrize("lasts_s", [4, 100])
+@pytest.mark.parametrize("mounts", [(), (a_volume(),)])
+def test_a_pause_does_not_return_it_to_its_old_version(lasts_s, mounts) -> None:
+    def app(image):
+        task = a_task_spec(image=image, mounts=mounts)
+        other = replace(
+            a_service_spec("other", image=image), rollout=RolloutSpec(steps=(50,), approve=True)
+        )
+        return periodic(image, replicas=1, task=task), other
+
+    toy = Runs(lasts_s=lasts_s)
+    runs = toy.behaviour
+    toy.behaviour = lambda task: runs(task) if task.replica.service == "web" else None
+    for image in ("v1", "v2"):
+        toy.apply_app(*app(image))
+        toy.run(200, 2_000)
+    toy.do(SteerRollout(app=a_service_key().owner, wish=Steering.PAUSE))
+    toy.run(2 * HOUR_S + 600, 20_000)
+    assert (toy.release()[1], toy.ended) == (ReleaseStatus.PAUSED, ["v1", "v2", "v2", "v2"])
+
+
+def test_a_short_silence_does_not_start_a_second_run() -> None:
+    toy = Runs(lasts_s=60)
+    toy.apply_app(periodic("v1", replicas=1))
+    toy.run(20)
+    running = toy.living()
+    toy.silent += toy.where("web/1")
+    toy.run(8)
+    assert toy.living() == running
