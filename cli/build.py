@@ -20,6 +20,7 @@ from cli.docker_contexts import program_options
 from cli.image_choice import normal_name
 from cli.image_exclusions import check_links, exclude_clusters
 from cli.keys_in_images import exclude_keys
+from cli.own_ignore_files import check_own_ignore_file
 from cli.plans_in_images import exclude_plans
 from cli.queries import Failed
 from cli.screen import note
@@ -225,6 +226,8 @@ def _build_image(
         )
     _check_folder(job)
     keep_keys_out(job.build, builder)
+    if builder is Builder.OLD:
+        check_own_ignore_file(job.build)
     if job.build.pull and (bases := ", ".join(sorted(bases_of(job.build)))):
         note(
             f"warning: {where}: {job.service} is built without `pull`, which would take the image "
