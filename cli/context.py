@@ -125,7 +125,7 @@ def add(
         environment=environment or scope.environment_name or (known.environment if known else ""),
         folder=known.folder if known else None,
     )
-    with _telling_switch():
+    with telling_switch():
         contexts.save(made)
         if not contexts.current_name():
             contexts.use(name)
@@ -139,14 +139,14 @@ def add(
 @click.argument("name", shell_complete=completes("contexts"))
 def remove(name: str) -> None:
     """Remove a context; the cluster is not changed."""
-    with _telling_switch():
+    with telling_switch():
         if not contexts.remove(name):
             raise NotFound(f"there is no context {name!r}", remedy="see `orbctl context list`")
         click.echo(f"{name} is removed")
 
 
 @contextmanager
-def _telling_switch() -> Iterator[None]:
+def telling_switch() -> Iterator[None]:
     """Say if commands in this folder reach another cluster afterwards."""
     before = _used_here()
     yield

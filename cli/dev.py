@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 import click
 
+from cli.context import telling_switch
 from cli.formatting import coloured, count
 from cli.manifest_options import ManifestPath
 from cli.output import JSON_VERSION, document_option, print_document
@@ -105,7 +106,8 @@ def stop(
         )
     if wipe:
         confirm(f"This deletes {plan.directory} with all state and volumes.", yes=yes)
-    devcluster.stop(plan, keep_tasks=keep_tasks, wipe=wipe, tell=click.echo)
+    with telling_switch():
+        devcluster.stop(plan, keep_tasks=keep_tasks, wipe=wipe, tell=click.echo)
     if not wipe:
         click.echo(
             in_scope(f"Its state stays in {plan.directory}; start it again with `orbctl dev`.")

@@ -100,7 +100,8 @@ def remove_all(at: str, label: str, *, volumes: bool) -> int:
     """
     chosen = quote(json.dumps({"label": [label]}))
     listed = _request(at, "GET", f"/containers/json?all=1&filters={chosen}")
-    containers = listed if isinstance(listed, list) else []
+    labelled = listed if isinstance(listed, list) else []
+    containers = [one for one in labelled if not _is_copy(at, one)]
     kinds = {"bind"} if volumes else {"bind", "volume"}
 
     def end(container: Mapping[str, Any]) -> None:
@@ -124,6 +125,20 @@ def remove_all(at: str, label: str, *, volumes: bool) -> int:
     if refusal is not None:
         raise refusal
     return len(containers)
+
+
+def _is_copy(at: str, listed: Mapping[str, Any]) -> bool:
+    """Whether a container has the labels of a task only from its image, which `docker commit` has
+    made. It belongs to the user."""
+    own, image_id = listed.get("Labels") or {}, listed.get("ImageID")
+    if not image_id or "orb.task" not in own:
+        return False
+    shown = None
+    with suppress(Unavailable):  # a task whose image is damaged must be removed too
+        shown = _request(at, "GET", f"/images/{image_id}/json")
+    config = shown.get("Config") if isinstance(shown, dict) else None
+    brought = (config or {}).get("Labels") or {}
+    return all(brought.get(key) == own.get(key) for key in ("orb.owner", "orb.task"))
 
 
 def _remove_networks(at: str, filters: str) -> Unavailable | None:

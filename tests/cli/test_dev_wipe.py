@@ -5,8 +5,10 @@ import subprocess
 import pytest
 from click.testing import CliRunner
 
+from cli.contexts import save, use
 from cli.devcluster import prepare
 from cli.main import main
+from tests.cli.test_contexts import a_context
 from tests.cli.test_dev import a_plan
 
 
@@ -47,3 +49,12 @@ def test_a_cluster_whose_folder_is_a_bind_is_wiped(home):
     finally:
         subprocess.run(["umount", plan.directory], check=True)
     assert (done.exit_code, [*real.iterdir()]) == (0, [])
+
+
+def test_a_wipe_says_which_cluster_the_commands_reach_afterwards(home):
+    plan = a_plan(home / "cluster")
+    prepare(plan)
+    save(a_context("prod"))
+    use("dev")
+    done = CliRunner().invoke(main, ["dev", "stop", "--wipe", "-y", "--dir", str(plan.directory)])
+    assert done.stderr == "warning: commands now use the context prod instead of dev\n"
