@@ -57,6 +57,7 @@ from orb.logs import Logger
 from orb.mount_table import mount_table
 from orb.open_files import raise_limit
 from orb.server_names import ServerNames
+from orb.standard_streams import say
 from orb.systemd import ServiceManager
 from orb.tls import Credentials
 from orb.tls_renewal import warn_in_time
@@ -80,7 +81,7 @@ def main() -> None:
         logs.configure(config.log_level, config.log_format)
         code = {LEAVE: _leave, CHANGE_CLUSTER: _change_cluster}.get(verb, _run)(config)
     except OrbError as error:
-        sys.stderr.write(f"orb-agent: {error}\n")
+        say(f"orb-agent: {error}", "stderr")
         sys.exit(2 if isinstance(error, InvalidInput) else 1)
     # A thread may still wait for the engine. Do not wait for it; the tasks are unaffected.
     for stream in filter(None, (sys.stdout, sys.stderr)):
@@ -132,7 +133,7 @@ def _leave(config: AgentConfig) -> int:
         "with it: its proxy, processes and network may still be there"
     )
     result = "nothing of the cluster runs on this machine now" if has_folder else left
-    sys.stdout.write(f"tasks ended: {count}; {result}\n")
+    say(f"tasks ended: {count}; {result}")
     return 0
 
 
@@ -144,9 +145,7 @@ def _change_cluster(config: AgentConfig) -> int:
     except OSError as error:
         raise NotFound(f"the folder {config.data} cannot be used: {error}") from error
     told = f"this machine no longer belongs to the cluster {was}" if was else "it belonged to none"
-    sys.stdout.write(
-        f"{told}: it will join the cluster in `servers`, which ends tasks that it does not know\n"
-    )
+    say(f"{told}: it will join the cluster in `servers`, which ends tasks that it does not know")
     return 0
 
 

@@ -27,6 +27,7 @@ from orb.extras import check_extra
 from orb.ids import ServerName
 from orb.logs import Logger
 from orb.open_files import raise_limit
+from orb.standard_streams import say
 from orb.tls import Credentials
 
 EXIT_FAILED: Final = 1
@@ -56,7 +57,7 @@ def main(arguments: Sequence[str] | None = None, environ: Mapping[str, str] = os
         target = _backup_target(words)
         config = read_config(words[2:] if target else words[is_recovery:], environ)
     except (InvalidInput, NotFound) as error:
-        sys.stderr.write(f"orb-server: {error}\n")
+        say(f"orb-server: {error}", "stderr")
         sys.exit(EXIT_USAGE)
     logs.configure(config.log_level, config.log_format)
     for name in options_among_servers(config):
@@ -68,7 +69,7 @@ def main(arguments: Sequence[str] | None = None, environ: Mapping[str, str] = os
     try:
         exporting = telemetry.start("orb-server", config.name, config.otlp_endpoint)
     except InvalidInput as error:
-        sys.stderr.write(f"orb-server: {error}\n")
+        say(f"orb-server: {error}", "stderr")
         sys.exit(EXIT_USAGE)
     with log_output.in_background(config.log_level, config.log_format):
         try:
@@ -95,21 +96,10 @@ def _back_up(config: ServerConfig, target: Path) -> int:
     try:
         index = back_up(config.data, target)
     except (OrbError, OSError) as error:
-        sys.stderr.write(f"orb-server: cannot back up to {target}: {error}\n")
+        say(f"orb-server: cannot back up to {target}: {error}", "stderr")
         return EXIT_DAMAGED if isinstance(error, StorageDamaged) else EXIT_FAILED
-    _say_done(f"{target} has the data of server {config.name} up to entry {index:,}")
+    say(f"{target} has the data of server {config.name} up to entry {index:,}")
     return 0
-
-
-def _say_done(line: str) -> None:
-    """Print the result. The work has succeeded, also if the output is closed or full."""
-    if sys.stdout is None:
-        return
-    try:
-        sys.stdout.write(f"{line}\n")
-        sys.stdout.flush()
-    except OSError, UnicodeError:
-        sys.stdout = None  # else Python tries again at its end, and changes the exit code
 
 
 def _exit_at_signals() -> None:
@@ -138,9 +128,9 @@ def _recover(config: ServerConfig) -> int:
         salt = partial(secrets.token_bytes, 8)
         index = recover(config.data, config.name, member, salt, runs, listed)
     except (OrbError, OSError) as error:
-        sys.stderr.write(f"orb-server: {error}\n")
+        say(f"orb-server: {error}", "stderr")
         return EXIT_DAMAGED if isinstance(error, StorageDamaged) else EXIT_FAILED
-    _say_done(
+    say(
         f"server {config.name} is now the only server of its cluster, with the data up to "
         f"entry {index:,}. Start it, and add the others with empty folders and `join`; do not "
         "recover them too"

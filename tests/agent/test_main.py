@@ -188,3 +188,13 @@ def test_the_agent_finds_iptables_with_the_search_path_of_cron(monkeypatch, give
         main()
     folders = os.environ["PATH"].split(":")
     assert (folders[: len(first)], folders.count("/usr/sbin")) == (first, 1)
+
+
+@pytest.mark.parametrize("closing", [">&-", "2>&-"])
+def test_a_closed_output_does_not_change_the_exit_code(tmp_path, certificates, closing):
+    def code(*arguments):
+        command = ["sh", "-c", f'"$@" {closing}', "sh", sys.executable, "-m", "agent.main"]
+        return subprocess.run([*command, *arguments], capture_output=True, check=False).returncode
+
+    options = ["--name=n1", "--servers=127.0.0.1", f"--certs={certificates}", f"--data={tmp_path}"]
+    assert (code("change-cluster", *options), code("--name=n1")) == (0, 2)
