@@ -20,6 +20,7 @@ from cli.naming import (
 from cli.other_tools import usual
 from cli.outages import despite_outage
 from cli.queries import KEPT_MAX, AppliedRelease, Failed, Paused, Query
+from cli.reasons import reason_option
 from cli.release_state import later_rollback, later_undo
 from cli.repeated_work import repeated_by_scale
 from cli.restores import check_applied_again
@@ -42,7 +43,7 @@ if TYPE_CHECKING:
 @click.argument(
     "counts", nargs=-1, required=True, metavar="SERVICE=COUNT…", shell_complete=complete_name
 )
-@click.option("-m", "--message", "reason", default="", help="The reason, stored with the release.")
+@reason_option
 @click.option(
     "-d", "--detach", is_flag=True, help="Return as soon as the servers have accepted the change."
 )

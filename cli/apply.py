@@ -33,6 +33,7 @@ from cli.manifest_options import env_files_option, file_option, profile_option, 
 from cli.naming import COUNT_MAX
 from cli.queries import AppliedRelease, StillGoing
 from cli.read_notes import unread
+from cli.reasons import reason_option
 from cli.release_output import printing_releases
 from cli.release_state import ReleaseState, continued_by, is_scaled_again, successor
 from cli.repeated_work import repeated_by_apply
@@ -91,7 +92,7 @@ release_option = click.option(
 @project_option
 @profile_option
 @env_files_option
-@click.option("-m", "--message", "reason", default="", help="The reason, stored with the release.")
+@reason_option
 @click.option("--build", is_flag=True, help="First build the images of services with `build`.")
 @from_here_option
 @click.option("--push", is_flag=True, help="With --build: push the images to their registries.")

@@ -29,6 +29,7 @@ from cli.manifest_options import env_files_option, file_option, profile_option, 
 from cli.output import FORMATS, print_document, single
 from cli.queries import PlanFailed
 from cli.read_notes import unread
+from cli.reasons import shortened
 from cli.repeated_work import repeated_by_apply
 from cli.scope import SCOPE, Scope, with_scope
 from cli.screen import note
@@ -60,7 +61,12 @@ _COLOURS: Final = {"create": "green", "replace": "yellow", "move": "yellow", "re
 @profile_option
 @env_files_option
 @click.option(
-    "-m", "--message", "reason", default="", help="The reason, stored in the plan with -o."
+    "-m",
+    "--message",
+    "reason",
+    default="",
+    callback=shortened,
+    help="The reason, stored in the plan with -o.",
 )
 @from_here_option
 @click.option("--keep", is_flag=True, help="Keep services that are missing in the manifest.")

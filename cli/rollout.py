@@ -14,6 +14,7 @@ from cli.naming import COUNT_MAX, find_app, of_container_name, split_release
 from cli.older_servers import failed_replica
 from cli.output import document_option, listing, print_document, print_views, single
 from cli.queries import KEPT_MAX, AppliedRelease, Query
+from cli.reasons import reason_option
 from cli.restarted_services import (
     note_left_out,
     repeated_by_restart,
@@ -186,7 +187,7 @@ async def _other_steps(client: Client, environment: str, name: str) -> str:
 
 @rollout.command()
 @click.argument("names", nargs=-1, metavar="APP|SERVICE…", shell_complete=complete_name)
-@click.option("-m", "--message", "reason", default="", help="The reason, stored with the release.")
+@reason_option
 @click.option(
     "-d", "--detach", is_flag=True, help="Return as soon as the servers have accepted the change."
 )

@@ -16,6 +16,7 @@ from cli.naming import COUNT_MAX, find_app, is_number, split_release
 from cli.older_servers import changed_parts, is_outdated
 from cli.plan import show
 from cli.queries import Query, Unsupported
+from cli.reasons import reason_option
 from cli.rollout import check_expected
 from cli.scope import Scope, timeout_option, with_scope
 from cli.screen import note
@@ -36,7 +37,7 @@ NOT_YET: Final = "nothing is undone until the images are there, and Ctrl-C cance
 @click.argument(
     "words", nargs=-1, metavar="[APP] [SERVICE]... [RELEASE]", shell_complete=complete_name
 )
-@click.option("-m", "--message", "reason", default="", help="The reason, stored with the release.")
+@reason_option
 @click.option(
     "-d", "--detach", is_flag=True, help="Return as soon as the servers have accepted the change."
 )

@@ -6,6 +6,7 @@ milliseconds since the epoch here and RFC 3339 in the JSON.
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from typing import Final
 
 from orb.environment_views import CertificateView, EnvironmentView, FileView
 from orb.ids import Millis
@@ -23,6 +24,9 @@ __all__ = [  # views too
     "ServerView",
     "TrafficView",
 ]
+
+REASON_CHARACTERS_MAX: Final = 1_000
+"""The longest reason of a release; servers refuse a longer one."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,9 +1,8 @@
 """Checks requests and converts them to commands for the log."""
 
-from typing import Final
-
 from controlplane.state.commands import ApplyApp, ScaleService, SetTrust, UndoRelease
 from orb import cron, validate
+from orb.cluster import REASON_CHARACTERS_MAX
 from orb.config_kinds import NAME
 from orb.errors import InvalidInput
 from orb.ids import AppKey, ServiceKey
@@ -13,9 +12,6 @@ from orb.v1 import control_pb2 as pb
 from orb.v1 import types_pb2
 from orb.validate.contents import check_contents
 from orb.wire import to_record
-
-REASON_CHARACTERS_MAX: Final = 1_000
-"""The longest reason for a release; a longer one is refused."""
 
 
 def apply_command(request: pb.ApplyRequest) -> ApplyApp:

@@ -45,6 +45,7 @@ from controlplane.state.rollback_notes import warnings_of_scale
 from controlplane.state.shares import is_in_steps, step_count
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import Release, Service, State
+from orb.cluster import REASON_CHARACTERS_MAX
 from orb.contents import digest_of
 from orb.ids import AppKey, ServiceKey
 from orb.lifecycle import ReleaseStatus
@@ -143,8 +144,8 @@ def scale(state: State, stamp: Stamp, command: ScaleService) -> Answer:
         refused = _objection_to_count(state, ServiceKey(*key, name), count)
         if refused is not None:
             return refused
-    if len(command.reason) > objections.REASON_CHARACTERS_MAX:
-        return Refused(f"the reason has more than {objections.REASON_CHARACTERS_MAX} characters")
+    if len(command.reason) > REASON_CHARACTERS_MAX:
+        return Refused(f"the reason has more than {REASON_CHARACTERS_MAX} characters")
     counts = scaling.without_followers(state, key, asked)
     if isinstance(counts, Refused):
         return counts

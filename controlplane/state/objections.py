@@ -1,18 +1,15 @@
 """Checks that every stored spec must pass, whatever its source."""
 
 from collections.abc import Iterator, Mapping
-from typing import Final
 
 from controlplane.state import blobs, claims, diffs, room, service_addresses, written_volumes
 from controlplane.state.nodes import is_amount
 from controlplane.state.tables import APPS_MAX, SERVICES_MAX, State
+from orb.cluster import REASON_CHARACTERS_MAX
 from orb.contents import FileKind
 from orb.ids import AppKey, ServiceKey
 from orb.spec import REPLICAS_MAX, SERVICES_PER_APP_MAX, AppSpec, ServiceSpec
 from orb.traffic import TLS_AUTO, TLS_OFF
-
-REASON_CHARACTERS_MAX: Final = 1_000
-"""The longest reason of a release; a longer one is refused."""
 
 
 def to_spec(state: State, key: AppKey, spec: AppSpec, reason: str) -> str | None:

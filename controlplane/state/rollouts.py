@@ -60,6 +60,7 @@ from controlplane.state.tables import Release, State
 from controlplane.state.undo_refusals import secrets_of, why_no_target
 from controlplane.state.upgraded_databases import with_upgraded
 from orb import trust
+from orb.cluster import REASON_CHARACTERS_MAX
 from orb.ids import ServiceKey
 from orb.lifecycle import ReleaseStatus
 from orb.second_writers import second_writers
@@ -358,7 +359,7 @@ def end_trial(state: State, stamp: Stamp, command: EndTrial) -> Answer:
         return Applied(number=now.number)
     names, to = tuple(one.key.service for one in ending), service.untried_after
     why = f"its untried version has failed: {command.failure}"
-    reason = f"{', '.join(names)} rolled back to {to}: {why}"[: objections.REASON_CHARACTERS_MAX]
+    reason = f"{', '.join(names)} rolled back to {to}: {why}"[:REASON_CHARACTERS_MAX]
     back = UndoRelease(app=now.app, to=to, services=names, reason=reason)
     found = with_secrets_in_use(state, now, to, names)
     made = _restore(state, stamp, back, now, found) if found else Refused("it is no longer kept")
