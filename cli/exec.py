@@ -86,15 +86,12 @@ def exec_(
     tty = tty and not no_tty
     if tty and interactive and not sys.stdin.isatty():
         raise InvalidInput("-t needs a terminal, but stdin is not one", remedy="remove -t")
-    words = command[1:] if command[0] == "--" else command
-    if not words:
-        raise InvalidInput("the command is missing", remedy="write `exec NAME -- COMMAND`")
     if index is not None and is_number(name.rpartition("/")[2]):
         raise InvalidInput(f"{name!r} is already a replica", remedy="remove --index")
     query = ExecQuery(
         environment=scope.environment,
         name=name if index is None else f"{name}/{index}",
-        command=words,
+        command=_words(command),
         tty=tty,
         stdin=interactive or (no_tty and is_redirected(sys.stdin)),
         user=user,
@@ -134,6 +131,13 @@ async def _check_app(client: Client, environment: str, name: str) -> None:
             f"warning: {name} is an app, and stands for any of its ready services\n"
             f"  → name one of {', '.join(services)}"
         )
+
+
+def _words(command: tuple[str, ...]) -> tuple[str, ...]:
+    words = command[1:] if command[0] == "--" else command
+    if not words:
+        raise InvalidInput("the command is missing", remedy="write `exec NAME -- COMMAND`")
+    return words
 
 
 def _variables(words: Iterable[str]) -> Mapping[str, str]:
