@@ -4,7 +4,7 @@ import time
 
 import pytest
 import yaml
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from orb.manifest import yaml12
@@ -175,10 +175,12 @@ def test_bombs_are_refused_soon(text: str, why: str) -> None:
 
 
 @given(st.text(alphabet="ab:-[]{}&*!|>'\"\\#%@`? \n\t,0~<", max_size=60))
+@example("~\t")
 def test_any_text_is_read_or_refused(text: str) -> None:
     problems = Problems()
     if not parse(text, "f.yaml", problems) and not problems.found:
-        assert all(document is None for document in yaml.safe_load_all(text))
+        spaced = text.replace("\t", " ")  # PyYAML's own scanner takes no tab for white space
+        assert all(document is None for document in yaml.safe_load_all(spaced))
 
 
 def test_the_quick_parser_and_the_slow_one_read_the_same() -> None:
