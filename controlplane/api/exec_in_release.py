@@ -30,9 +30,10 @@ def target_of(look: Look, asked: Asked, *, may_wait: bool) -> Target | str:
     """The target, or why the caller should ask again. Raises NotFound, InvalidInput, Conflict."""
     state, service = look.state, _named_service(look.state, asked)
     if service is not None and _is_replaced(state, service):
-        if (task := _newest(state, asked, service)) is not None:
-            return Target(task, "")
-        if may_wait and 0 <= look.now - service.since < AWAITED_MS:
+        new = _newest(state, asked, service)
+        if new is not None and (new.ready or new.served_since is None):
+            return Target(new, "")
+        if new is None and may_wait and 0 <= look.now - service.since < AWAITED_MS:
             name = service.key.service
             return f"waiting until {name} runs the version of release {service.release}"
     task = running(look, asked)
