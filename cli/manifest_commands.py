@@ -246,7 +246,7 @@ def _note_unread(source: Path, path: Path) -> None:
 @profile_option
 @env_files_option
 @click.option(
-    "-q", "--quiet", is_flag=True, help="Only check the manifest; print nothing if it is valid."
+    "-q", "--quiet", is_flag=True, help="Only check the manifest; print errors and notes."
 )
 @click.option("--services", "listed", flag_value="services", help="Only the names of services.")
 @click.option("--images", "listed", flag_value="images", help="Only the names of images.")

@@ -344,7 +344,10 @@ def _read(key: Key, declared: Declared, context: Context) -> None:
         inline = ", `content`" if kind is FileKind.CONFIG else ""
         wanted = f"`file`{inline} or `environment`"
         message = f"{what} needs one of {wanted}, and has {' and '.join(sources) or 'none'}"
-        context.problems.error(declared.place, message)
+        remedy = "In an override, remove the former one, as with `file: !reset null`." * bool(
+            sources
+        )
+        context.problems.error(declared.place, message, remedy)
         return
     entry = declared.entries[sources[0]]
     if declared.external:
