@@ -185,19 +185,20 @@ class MachineFacts:
         return {".".join(app) for app in self._apps()}
 
     def _told(self, volumes: Sequence[str], first: Sequence[str]) -> tuple[str, ...]:
-        """As many volumes as servers accept beside the *first* ones. Those named by manifests go
-        before others: they show on which node the data of a returning service is. So do those of
-        apps that are here, or were for long: deleted previews of branches leave thousands."""
+        """As many volumes as servers accept beside the *first* ones. They show on which node the
+        data of a returning service is. Those of apps that are here go first, then of those that
+        were for long: deleted previews of branches leave thousands. Named ones go before others."""
         is_room = len(_fitting([*first, *volumes])) == len(first) + len(volumes)
         present = set() if is_room else self._present()
 
-        def rank(volume: str) -> tuple[bool, bool, int, str]:
-            app = _app_of(volume)
-            return is_nameless(volume), app not in present, -self._hours[app], volume
+        def rank(volume: str) -> tuple[bool, bool, int, bool, str]:
+            app, has_no_name = _app_of(volume), is_nameless(volume)
+            is_here = app in present
+            return not is_here, is_here and has_no_name, -self._hours[app], has_no_name, volume
 
         ordered = sorted(volumes, key=rank)
         count = len(_fitting([*first, *ordered])) - len(first)
-        left = sum(not is_nameless(volume) for volume in ordered[count:])
+        left = sum(not is_nameless(one) or _app_of(one) in present for one in ordered[count:])
         if left and left != self._left_out:
             log.warning("this machine has too many volumes to report all of them", left_out=left)
         self._left_out = left

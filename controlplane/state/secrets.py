@@ -45,7 +45,10 @@ def set_secret(state: State, stamp: Stamp, command: SetSecret) -> Answer:
         return Refused(refused)
     old = state.secrets.get(key)
     if old is None and len(state.secrets) >= SECRETS_MAX:
-        return Refused(f"the cluster stores {SECRETS_MAX} secrets, and has no room for more")
+        return Refused(
+            f"the cluster stores {SECRETS_MAX} secrets, and has no room for more: `orbctl secret "
+            "ls` also lists those of deleted apps, and `orbctl secret rm` removes them"
+        )
     if old is not None and old.digest == digest:
         is_done = state.rules < IN_PARTS_RULES or not any(_outdated(state, old))
         return Applied(changed=False) if is_done else _roll_users(state, stamp, key)

@@ -139,6 +139,8 @@ VOLUMES: Final = (
     "A node reports about 400 volumes: first those of",
     "the apps that it has, then of those that it has had for longest. Orb never deletes a volume,",
     "so let your pipeline remove those of its previews, with their folders.",
+    "A preview whose name returns then waits on that node until you create its folder again, as",
+    "the message says: give each one a new name.",
     "",
     "**Location.** The data is in `orb-volumes` in the root folder of the engine, usually",
     "`/var/lib/docker`. `docker volume prune` and `docker system prune --volumes` do not delete",

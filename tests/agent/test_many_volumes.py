@@ -11,16 +11,18 @@ from agent.facts import MachineFacts, Offer
 from agent.runtime.fake import FakeRuntime
 from controlplane.dispatcher.checks import checked_facts
 from orb.clock import SystemClock
-from orb.ids import AppKey, NodeName
+from orb.ids import AppKey, NodeName, ReplicaKey
+from orb.volumes import nameless
 from orb.work import NodeFacts
 
 OFFER = Offer(name=NodeName("n1"), address="a")
-SHOP, DATA = AppKey("prod", "shop"), "prod.shop.data"
+SHOP = AppKey("prod", "shop")
+DATA = {"prod.shop.data", f"prod.shop.{nameless(ReplicaKey(*SHOP, 'db', 1), '/data')}"}
 
 
 class AfterPreviews(FakeRuntime):
     async def facts(self) -> tuple[str, Sequence[str]]:
-        return "", (*(f"pr-{number}.shop.data" for number in range(1_000)), DATA)
+        return "", (*(f"pr-{number}.shop.data" for number in range(1_000)), *DATA)
 
 
 def read_by_new_agent(data: Path, *apps: AppKey, times: int = 1) -> NodeFacts:
@@ -32,7 +34,7 @@ def read_by_new_agent(data: Path, *apps: AppKey, times: int = 1) -> NodeFacts:
 
 def test_those_of_an_app_with_tasks_here_are_reported(tmp_path: Path) -> None:
     read_by_new_agent(tmp_path, *(AppKey(f"pr-{number}", "shop") for number in range(1_000)))
-    assert DATA in read_by_new_agent(tmp_path, SHOP).volumes
+    assert DATA.issubset(read_by_new_agent(tmp_path, SHOP).volumes)
 
 
 def test_so_are_those_of_a_deleted_app_that_was_here_for_longer(
@@ -41,7 +43,7 @@ def test_so_are_those_of_a_deleted_app_that_was_here_for_longer(
     monkeypatch.setattr(facts, "USE_EVERY_READS", 1)
     read_by_new_agent(tmp_path, SHOP, times=2)
     read_by_new_agent(tmp_path, *(AppKey(f"pr-{number}", "shop") for number in range(1_000)))
-    assert DATA in read_by_new_agent(tmp_path).volumes
+    assert DATA.issubset(read_by_new_agent(tmp_path).volumes)
 
 
 def test_so_are_those_that_others_have_created(tmp_path: Path) -> None:
