@@ -1,5 +1,5 @@
-"""Removes images that Orb has pulled and that no kept release needs; on a disk that is nearly
-full, also those of older releases.
+"""Removes images that Orb has pulled or run as a build, and that no kept release needs; on a
+disk that is nearly full, also those of older releases.
 
 A ledger lists these images and when each was last needed. Images of other programs are never
 removed, nor are images whose entry in the ledger is unreadable.
@@ -16,12 +16,15 @@ from typing import Final
 
 from agent.runtime.base import ImageStore, RuntimeFailure
 from orb.clock import Clock
+from orb.concurrency import run_until_first_ends
 from orb.ids import Millis
-from orb.images import is_identity
+from orb.images import is_identity, received_name
 from orb.logs import Logger
 from orb.v1 import agent_pb2 as pb
 
 LOOK_EVERY_SECONDS: Final = 600.0
+LOOK_AGAIN_SECONDS: Final = 1.0
+"""The shortest pause between two cleanups, if images keep lacking room."""
 ANSWER_SECONDS_MAX: Final = 60.0
 """A server that does not answer in this time does not support the question: nothing is removed."""
 LOW_SHARE: Final = 0.15
@@ -75,6 +78,14 @@ class ImageLedger:
         if (image := self.images.get(pin)) is not None:
             self._change({**self.images, pin: replace(image, needed_at=now)})
 
+    def runs(self, pin: str, now: Millis) -> None:
+        """Like `needed`, but add a build that was made on this machine. Its user's names are not
+        Orb's, so it is only deleted once the next build has taken them."""
+        if is_identity(pin) and pin not in self.images:
+            self.brought(pin, received_name(pin), now)
+        else:
+            self.needed(pin, now)
+
     async def all_needed(self, pins: Iterable[str], now: Millis) -> None:
         """Like `needed`, with one write in a thread: a disk that hangs must not stop an idle
         agent."""
@@ -126,17 +137,25 @@ class ImageCleanup:
         self._unused_ms = max(FRESH_MS, days * DAY_MS)
         self._low_share = low_share
         self._answer: asyncio.Future[tuple[Sequence[str], Sequence[str]]] | None = None
+        self._needs_room = asyncio.Event()
         self.further_names: Callable[[str], Sequence[str]] = lambda _: ()
         """The names that Orb has given an image besides that in the ledger."""
 
     async def run(self) -> None:
         """Clean up periodically until cancelled."""
         while True:
-            await self._clock.sleep(LOOK_EVERY_SECONDS)
+            await self._clock.sleep(LOOK_AGAIN_SECONDS)
+            rest = self._clock.sleep(LOOK_EVERY_SECONDS - LOOK_AGAIN_SECONDS)
+            await run_until_first_ends(rest, self._needs_room.wait())
             try:
                 await self.clean()
             except RuntimeFailure as failure:
                 log.warning("old images were not removed", why=str(failure))
+
+    def make_room(self) -> None:
+        """Remove now all that a nearly full disk would lose: an image has found no room. It may
+        need more than the share that is kept free."""
+        self._needs_room.set()
 
     def answered(self, unneeded: Sequence[str], spare: Sequence[str] = ()) -> None:
         """Accept a server's answer: which of the images no release needs, or only older ones."""
@@ -145,10 +164,13 @@ class ImageCleanup:
 
     async def clean(self) -> None:
         """Remove all images that are due. Raises RuntimeFailure."""
-        unneeded = await self._unneeded()
-        await self._remove(await self._old(unneeded) if unneeded else [])
-        if self._ledger.images and await self._is_low():
-            await self._remove(await self._spare(), for_room=True)
+        try:
+            unneeded = await self._unneeded()
+            await self._remove(await self._old(unneeded) if unneeded else [])
+            if self._ledger.images and await self._is_low():
+                await self._remove(await self._spare(), for_room=True)
+        finally:
+            self._needs_room.clear()
 
     async def _remove(self, old: Sequence[Brought], *, for_room: bool = False) -> None:
         """Remove the *old* images; *for_room*: only until the disk has enough."""
@@ -182,7 +204,7 @@ class ImageCleanup:
 
     async def _is_low(self) -> bool:
         folder, _ = await self._store.folders()
-        return _free_share(folder) < self._low_share
+        return self._needs_room.is_set() or _free_share(folder) < self._low_share
 
     async def _spare(self) -> list[Brought]:
         """The images that only older releases need, in the order in which they came."""

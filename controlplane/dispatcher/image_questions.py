@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 from controlplane.dispatcher.recent_images import recent_pins
 from controlplane.dispatcher.relays import Tell
 from controlplane.state.tables import State
+from controlplane.state.untried import ways_back
 from orb.clock import Clock
 from orb.errors import Unavailable
 from orb.ids import NodeName
@@ -176,7 +177,7 @@ class ImageNeeds:
             releases = self._state.releases.get(app, {})
             for release in releases.values():
                 needed |= _pins(release.spec)
-            recent |= recent_pins(releases)
+            recent |= recent_pins(releases, ways_back(self._state, app))
             if number % APPS_AT_ONCE == 0:
                 await asyncio.sleep(0)
         self._needed, self._known_at_s = frozenset(needed) | self._in_specs(), now_s

@@ -1,6 +1,6 @@
 """Chooses the images of an app that nodes keep even if their disk is nearly full."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Final
 
 from controlplane.state.tables import Release
@@ -10,9 +10,9 @@ GOOD_IMAGES: Final = 3
 """How many images of each service's successful releases are kept for an `undo`."""
 
 
-def recent_pins(releases: Mapping[int, Release]) -> set[str]:
-    """The newest good images of each service, and all since the second last successful release:
-    a rollback can return to any of these."""
+def recent_pins(releases: Mapping[int, Release], ways_back: Collection[int]) -> set[str]:
+    """The newest good images of each service, and those to which a rollback can return: all since
+    the second last successful release, and the *ways_back* of untried services."""
     pins: set[str] = set()
     good: dict[str, set[str]] = {}
     done = 0
@@ -20,7 +20,7 @@ def recent_pins(releases: Mapping[int, Release]) -> set[str]:
         is_done = releases[number].status is ReleaseStatus.DONE
         for service in releases[number].spec.services:
             pin = service.task.container.image_digest
-            if done < 2:
+            if done < 2 or number in ways_back:
                 pins.add(pin)
             if is_done and len(own := good.setdefault(service.name, set())) < GOOD_IMAGES:
                 own.add(pin)

@@ -350,3 +350,19 @@ def test_a_pull_of_an_older_release_stays_if_a_recent_one_has_its_id(tmp_path, i
 
     story(bench, tell)
     assert bench.left == left
+
+
+def test_an_image_without_room_removes_the_spare_ones_at_once_and_only_once(tmp_path):
+    async def tell(bench: Bench) -> None:
+        bench.needed.update({bench.old, bench.new})
+        bench.spare.add(bench.old)
+        cleaning = asyncio.ensure_future(bench.cleanup.run())
+        bench.cleanup.make_room()
+        await asyncio.sleep(5)
+        assert bench.left == [NEW, THEIRS]
+        bench.spare.add(bench.new)
+        await asyncio.sleep(3_600)
+        assert bench.left == [NEW, THEIRS]
+        cleaning.cancel()
+
+    story(Bench(tmp_path, needed=set()), tell)

@@ -805,3 +805,27 @@ def test_an_image_is_recorded_if_its_task_ends_during_the_pull(tmp_path: Path) -
         assert [*bench.images._ledger.images] == [pin]
 
     with_bench(tmp_path, story, Slow())
+
+
+def test_a_build_on_this_machine_is_recorded_without_the_name_of_its_user(tmp_path: Path) -> None:
+    store = FakeImages()
+    store.add("app:v1", ARCHIVE)
+
+    async def story(bench: Bench) -> None:
+        await bench.have(pinned())
+        assert [one.name for one in bench.images._ledger.images.values()] == [received_name(PIN)]
+
+    with_bench(tmp_path, story, store)
+
+
+def test_a_pull_without_room_starts_the_cleanup(tmp_path: Path) -> None:
+    class Full(FakeImages):
+        async def pull(self, *_: object) -> None:
+            raise without_room(RuntimeFailure("no space left on device"))
+
+    async def story(bench: Bench) -> None:
+        fetch = {"image": "app:v2", "environment": "default"}
+        await bench.images.answer(pb.AskImage(pin=f"app@{PIN}", fetch=fetch))
+        assert bench.images._cleanup._needs_room.is_set()
+
+    with_bench(tmp_path, story, Full())
