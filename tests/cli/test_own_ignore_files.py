@@ -26,15 +26,20 @@ def no_choice_of_builder(monkeypatch):
     monkeypatch.delenv("DOCKER_BUILDKIT", raising=False)
 
 
-def test_a_build_is_refused_if_only_that_file_excludes_something(tmp_path):
+@pytest.mark.parametrize(
+    ("own", "main"),
+    [(b"# keys\n.git\n.env*\n", b".git\n.env\n"), (b"*\n!app\n", b"*\n!app\n!.env*\n")],
+)
+def test_a_build_is_refused_if_only_that_file_excludes_something(tmp_path, own, main):
     with pytest.raises(InvalidInput, match=r"can get what it excludes, such as `\.env\*`"):
-        build(tmp_path, b"# keys\n.git\n.env*\n", b".git\n")
+        build(tmp_path, own, main)
 
 
 @pytest.mark.parametrize(
     ("own", "main", "builder"),
     [
         (b".env*\n", b"", Builder.BUILDX),
+        (b".orb/dev\n./.env\n**/*.log", b".orb\n.env*\n**/*.log", Builder.OLD),
         (b"\xef\xbb\xbf/.git/ \r\n!.env.example\r\n", b".git\n.env*", Builder.OLD),
     ],
 )
