@@ -75,7 +75,7 @@ def exec_(
     one for a dump or a restore. Exits with the code of the command.
 
     During a release without steps, the name of a service stands for its new version. Without -t,
-    the command waits for that until two minutes after the release.
+    a command in the first two minutes waits for that, and is refused if it does not come.
 
     Do not use -t for a dump or other data: a terminal changes the bytes.
     """

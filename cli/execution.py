@@ -25,9 +25,9 @@ if TYPE_CHECKING:
 TRIES_MAX: Final = 3
 """How often a stream is reopened because the server does not lead."""
 WAIT_S: Final = 0.5
-WAITS_MAX: Final = 600
-"""How often it waits for a new version. One release needs fewer; after a series of them, the
-command runs in the old version, with a warning."""
+WAITS_MAX: Final = 1_200
+"""How often it asks for a new version, about as long as a release's default deadline; then it
+fails."""
 TOO_OLD: Final = "orb: the servers are too old for -u, -w and --env"
 """An old server runs this instead of the command, and its error shows the text."""
 LOST_REMEDY: Final = (
@@ -39,32 +39,34 @@ LOST_REMEDY: Final = (
 
 async def execute(client: Client, query: ExecQuery) -> int:
     """Run the command and relay its input and output; returns the exit code. Raises OrbError."""
-    for asked in range(0 if query.tty else WAITS_MAX):  # a person can read the warning instead
-        outcome = await _attempt(client, query, may_wait=True)
+    awaited = 0
+    for _ in range(WAITS_MAX):
+        outcome = await _attempt(client, query, awaited)
         if isinstance(outcome, int):
             return outcome
-        if not asked:
-            note(f"{plain(outcome)}; the name of a replica, such as `web/1`, does not wait")
+        if outcome.revision != awaited:
+            note(f"{plain(outcome.why)}; the name of a replica, such as `web/1`, does not wait")
+        awaited = outcome.revision
         await asyncio.sleep(WAIT_S)
-    outcome = await _attempt(client, query, may_wait=False)
-    if isinstance(outcome, str):
-        raise Unavailable(f"the command was not started: {outcome}", remedy="try again")
-    return outcome
+    raise Unavailable(
+        "the command was not started: the new version does not run yet",
+        remedy="`orbctl wait` shows why",
+    )
 
 
-async def _attempt(client: Client, query: ExecQuery, *, may_wait: bool) -> int | str:
+async def _attempt(client: Client, query: ExecQuery, awaited: int) -> int | pb.ExecAwaited:
     """The exit code, or what the command waits for."""
     for _ in range(TRIES_MAX):
         stream = await client.channels.converse("Exec", pb.ExecOutput)
         try:
-            await stream.write(_start(query, may_wait=may_wait))
+            await stream.write(_start(query, awaited))
             first = await stream.read()
         except grpc.aio.AioRpcError as error:
             if client.channels.follow(error):
                 continue
             raise translated(error) from error
         else:
-            if isinstance(first, pb.ExecOutput) and first.awaited:
+            if isinstance(first, pb.ExecOutput) and first.HasField("awaited"):
                 return first.awaited
             return await _converse(stream, query, first)
         finally:
@@ -135,7 +137,7 @@ def _resized(changes: asyncio.Queue[pb.ExecInput]) -> None:
         changes.put_nowait(pb.ExecInput(resize=pb.Resize(rows=rows, columns=columns)))
 
 
-def _start(query: ExecQuery, *, may_wait: bool) -> pb.ExecInput:
+def _start(query: ExecQuery, awaited: int) -> pb.ExecInput:
     rows, columns = terminal.size()
     start = pb.ExecStart(
         environment=query.environment,
@@ -145,7 +147,8 @@ def _start(query: ExecQuery, *, may_wait: bool) -> pb.ExecInput:
         stdin=query.stdin,
         rows=rows,
         columns=columns,
-        may_wait=may_wait,
+        may_wait=not query.tty,  # a person can read the warning instead
+        awaited_revision=awaited,
     )
     if query.user or query.working_dir or query.variables:
         start.command[:] = [TOO_OLD]

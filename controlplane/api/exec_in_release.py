@@ -11,12 +11,14 @@ from controlplane.state import releases
 from controlplane.state.former_revisions import data_of, is_outgoing
 from controlplane.state.shares import is_in_steps
 from controlplane.state.tables import Service, State, Task
+from orb.errors import Conflict
 from orb.ids import AppKey, Millis, ServiceKey
 from orb.lifecycle import NodeStatus, ReleaseStatus, TaskState
 
 AWAITED_MS: Final = Millis(120_000)
-"""For this time after its release, commands wait for a new version. Later they run in the old one,
-with a warning: a release that is stuck must not hold up its repair."""
+"""For this time after its release, commands begin to wait for a new version. Later ones run in the
+old one, with a warning: a release that is stuck must not hold up its repair."""
+_STOPPED: Final = frozenset({ReleaseStatus.PAUSED, ReleaseStatus.FAILED})
 
 
 class Target(NamedTuple):
@@ -26,18 +28,51 @@ class Target(NamedTuple):
     warning: str
 
 
-def target_of(look: Look, asked: Asked, *, may_wait: bool) -> Target | str:
-    """The target, or why the caller should ask again. Raises NotFound, InvalidInput, Conflict."""
+class Awaited(NamedTuple):
+    """The caller should ask again, until a task of this *revision* runs."""
+
+    why: str
+    revision: int
+
+
+def target_of(look: Look, asked: Asked, *, may_wait: bool, awaited: int = 0) -> Target | Awaited:
+    """The target, or what to wait for. A caller that has *awaited* a revision never gets an older
+    one. Raises NotFound, InvalidInput, Conflict."""
     state, service = look.state, _named_service(look.state, asked)
+    if service is not None and awaited:
+        _check_comes(state, asked, service, awaited)
     if service is not None and _is_replaced(state, service):
         new = _newest(state, asked, service)
         if new is not None and (new.ready or new.served_since is None):
             return Target(new, "")
-        if new is None and may_wait and 0 <= look.now - service.since < AWAITED_MS:
-            name = service.key.service
-            return f"waiting until {name} runs the version of release {service.release}"
+        if new is None and may_wait and (awaited or 0 <= look.now - service.since < AWAITED_MS):
+            why = (
+                f"waiting until {service.key.service} runs the version of release {service.release}"
+            )
+            return Awaited(why, service.revision)
     task = running(look, asked)
     return Target(task, other_data(state, asked, task) or _outdated(state, task))
+
+
+def _check_comes(state: State, asked: Asked, service: Service, awaited: int) -> None:
+    """Raise Conflict if the version was taken back, or has stopped before a task of it ran."""
+    kept, name = state.releases[service.key.owner], service.key.service
+    changed = kept.get(service.release)
+    if service.revision != awaited and changed is not None and changed.restores:
+        why = "was rolled back or undone"
+    elif _status(state, service) in _STOPPED and _newest(state, asked, service) is None:
+        why = "has failed or is paused"
+    else:
+        return
+    raise Conflict(
+        f"the command was not started: the new version of {name} {why}",
+        remedy=f"`orbctl rollout history {service.key.app}` has the cause",
+    )
+
+
+def _status(state: State, service: Service) -> ReleaseStatus | None:
+    release = releases.current(state, service.key.owner)
+    return None if release is None else release.status
 
 
 def _named_service(state: State, asked: Asked) -> Service | None:
@@ -50,8 +85,7 @@ def _named_service(state: State, asked: Asked) -> Service | None:
 
 def _is_replaced(state: State, service: Service) -> bool:
     """Whether a release may be starting its tasks. During steps, the old version stays."""
-    release = releases.current(state, service.key.owner)
-    if release is None or release.status is not ReleaseStatus.ROLLING:
+    if _status(state, service) is not ReleaseStatus.ROLLING:
         return False
     has_replicas = service.spec.replicas > 0 or service.spec.is_global
     is_apart = service.spec.is_job or is_outgoing(state, service.key) or is_in_steps(service)
@@ -76,7 +110,14 @@ def _answers(state: State, task: Task) -> bool:
 
 def _outdated(state: State, task: Task) -> str:
     service = state.services.get(task.replica.owner)
-    if service is None or task.revision == service.revision or not _is_replaced(state, service):
+    if service is None or task.revision == service.revision:
+        return ""
+    if _status(state, service) in _STOPPED and not is_in_steps(service):
+        return (
+            f"the command runs in the old version of {task.replica.name}: the release has failed "
+            "or is paused"
+        )
+    if not _is_replaced(state, service):
         return ""
     return (
         f"the command runs in the old version of {task.replica.name}, and ends when release "

@@ -5,7 +5,7 @@ import shlex
 from collections.abc import AsyncIterator, Sequence
 from typing import Final
 
-from controlplane.api.exec_in_release import target_of
+from controlplane.api.exec_in_release import Awaited, target_of
 from controlplane.api.names import Asked
 from controlplane.api.reading import Parts, Reading
 from controlplane.dispatcher.relays import ExecRelay
@@ -46,9 +46,11 @@ async def execute(
     """Run the command in the first message, and log who runs it. Raises OrbError."""
     start = await _start(requests)
     look = await reading.look(stale=False)
-    target = target_of(look, Asked(start.environment, start.name), may_wait=start.may_wait)
-    if isinstance(target, str):
-        await context.write(pb.ExecOutput(awaited=target))
+    asked = Asked(start.environment, start.name)
+    target = target_of(look, asked, may_wait=start.may_wait, awaited=start.awaited_revision)
+    if isinstance(target, Awaited):
+        awaited = pb.ExecAwaited(why=target.why, revision=target.revision)
+        await context.write(pb.ExecOutput(awaited=awaited))
         return
     task, warning = target
     assert task.node is not None, "what runs has a node"  # noqa: S101 - `target_of` chose it

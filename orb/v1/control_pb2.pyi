@@ -748,7 +748,7 @@ class SearchLogsRequest(_message.Message):
     def __init__(self, environment: _Optional[str] = ..., name: _Optional[str] = ..., pattern: _Optional[str] = ..., ignore_case: _Optional[bool] = ..., since: _Optional[int] = ..., limit: _Optional[int] = ..., only_environment: _Optional[bool] = ...) -> None: ...
 
 class ExecStart(_message.Message):
-    __slots__ = ("environment", "name", "command", "tty", "stdin", "rows", "columns", "hook", "may_wait")
+    __slots__ = ("environment", "name", "command", "tty", "stdin", "rows", "columns", "hook", "may_wait", "awaited_revision")
     ENVIRONMENT_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     COMMAND_FIELD_NUMBER: _ClassVar[int]
@@ -758,6 +758,7 @@ class ExecStart(_message.Message):
     COLUMNS_FIELD_NUMBER: _ClassVar[int]
     HOOK_FIELD_NUMBER: _ClassVar[int]
     MAY_WAIT_FIELD_NUMBER: _ClassVar[int]
+    AWAITED_REVISION_FIELD_NUMBER: _ClassVar[int]
     environment: str
     name: str
     command: _containers.RepeatedScalarFieldContainer[str]
@@ -767,7 +768,8 @@ class ExecStart(_message.Message):
     columns: int
     hook: _types_pb2.Hook
     may_wait: bool
-    def __init__(self, environment: _Optional[str] = ..., name: _Optional[str] = ..., command: _Optional[_Iterable[str]] = ..., tty: _Optional[bool] = ..., stdin: _Optional[bool] = ..., rows: _Optional[int] = ..., columns: _Optional[int] = ..., hook: _Optional[_Union[_types_pb2.Hook, _Mapping]] = ..., may_wait: _Optional[bool] = ...) -> None: ...
+    awaited_revision: int
+    def __init__(self, environment: _Optional[str] = ..., name: _Optional[str] = ..., command: _Optional[_Iterable[str]] = ..., tty: _Optional[bool] = ..., stdin: _Optional[bool] = ..., rows: _Optional[int] = ..., columns: _Optional[int] = ..., hook: _Optional[_Union[_types_pb2.Hook, _Mapping]] = ..., may_wait: _Optional[bool] = ..., awaited_revision: _Optional[int] = ...) -> None: ...
 
 class Resize(_message.Message):
     __slots__ = ("rows", "columns")
@@ -800,8 +802,16 @@ class ExecOutput(_message.Message):
     stderr: bytes
     exit_code: int
     started: ExecStarted
-    awaited: str
-    def __init__(self, stdout: _Optional[bytes] = ..., stderr: _Optional[bytes] = ..., exit_code: _Optional[int] = ..., started: _Optional[_Union[ExecStarted, _Mapping]] = ..., awaited: _Optional[str] = ...) -> None: ...
+    awaited: ExecAwaited
+    def __init__(self, stdout: _Optional[bytes] = ..., stderr: _Optional[bytes] = ..., exit_code: _Optional[int] = ..., started: _Optional[_Union[ExecStarted, _Mapping]] = ..., awaited: _Optional[_Union[ExecAwaited, _Mapping]] = ...) -> None: ...
+
+class ExecAwaited(_message.Message):
+    __slots__ = ("why", "revision")
+    WHY_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    why: str
+    revision: int
+    def __init__(self, why: _Optional[str] = ..., revision: _Optional[int] = ...) -> None: ...
 
 class ExecStarted(_message.Message):
     __slots__ = ("replica", "node", "warning")

@@ -4,14 +4,16 @@ from dataclasses import replace
 
 import pytest
 
-from controlplane.api.exec_in_release import AWAITED_MS, target_of
+from controlplane.api.exec_in_release import AWAITED_MS, Awaited, target_of
 from controlplane.api.names import Asked
+from controlplane.state.commands import Steering, SteerRollout, UndoRelease
 from orb.errors import Conflict
 from orb.lifecycle import TaskState
 from orb.traffic import RolloutSpec
 from orb.work import Report
 from tests.api.looks import a_look
 from tests.factories import a_service_spec, a_task_spec, a_volume
+from tests.reconcilers.rejoin_histories import SHOP
 from tests.reconcilers.test_joiners import Real
 
 WAITS = "waiting until web runs the version of release 2"
@@ -36,11 +38,11 @@ def released(state, **changes):
     return toy
 
 
-def target(toy, name="web", *, may_wait=True, later_ms=0):
+def target(toy, name="web", *, may_wait=True, later_ms=0, awaited=0):
     look = replace(a_look(toy.state), now=toy.now + later_ms)
-    found = target_of(look, Asked("default", name), may_wait=may_wait)
-    if isinstance(found, str):
-        return found
+    found = target_of(look, Asked("default", name), may_wait=may_wait, awaited=awaited)
+    if isinstance(found, Awaited):
+        return found.why
     return found.task.replica.name, found.task.revision, found.warning
 
 
@@ -92,3 +94,38 @@ def test_the_old_version_stays_the_target_during_steps():
 def test_nothing_waits_for_a_service_without_replicas():
     with pytest.raises(Conflict):
         target(released(TaskState.RUNNING, replicas=0))
+
+
+def test_who_has_begun_to_wait_goes_on():
+    toy = released(TaskState.PREPARING)
+    assert target(toy, later_ms=AWAITED_MS, awaited=2) == WAITS
+
+
+@pytest.mark.parametrize(
+    ("change", "why"),
+    [
+        (UndoRelease(app=SHOP), "was rolled back or undone"),
+        (SteerRollout(app=SHOP, wish=Steering.PAUSE), "has failed or is paused"),
+    ],
+)
+def test_who_has_waited_does_not_get_the_old_version(change, why):
+    toy = released(TaskState.PREPARING)
+    toy.run(5)
+    toy.do(change)
+    with pytest.raises(Conflict, match=f"not started: the new version of web {why}"):
+        target(toy, awaited=2)
+    assert target(toy)[:2] == ("web/1", 1)
+
+
+def test_who_has_waited_gets_a_later_version():
+    toy = released(TaskState.PREPARING)
+    toy.apply_app(web(3))
+    toy.run(20)
+    assert target(toy, awaited=2) == ("web/1", 3, "")
+
+
+def test_the_old_version_of_a_paused_release_gets_a_warning():
+    toy = released(TaskState.PREPARING)
+    toy.do(SteerRollout(app=SHOP, wish=Steering.PAUSE))
+    warning = "the command runs in the old version of web/1: the release has failed or is paused"
+    assert target(toy) == ("web/1", 1, warning)

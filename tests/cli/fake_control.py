@@ -354,7 +354,8 @@ class FakeControl(ControlServicer):
         self._note("Exec", first, context)
         if first.start.may_wait and self.cluster.exec_waits:
             self.cluster.exec_waits -= 1
-            yield pb.ExecOutput(awaited="waiting until web runs the version of release 2")
+            why = "waiting until web runs the version of release 2"
+            yield pb.ExecOutput(awaited=pb.ExecAwaited(why=why, revision=2))
             return
         if first.start.stdin:
             yield pb.ExecOutput(started=pb.ExecStarted(replica=first.start.name, node="n1"))

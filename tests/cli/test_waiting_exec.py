@@ -11,20 +11,20 @@ NOTE = (
 
 
 @pytest.mark.parametrize(
-    ("options", "waits", "asked", "notes"),
+    ("options", "waits", "awaited", "outcome"),
     [
-        ((), 0, [True], 0),
-        ((), 2, [True, True, True], 1),
-        ((), 9, [True, True, True, False], 1),
-        (("-t",), 9, [False], 0),
+        ((), 0, [0], (7, 0)),
+        ((), 2, [0, 2, 2], (7, 1)),
+        ((), 9, [0, 2, 2], (1, 1)),
+        (("-t",), 9, [0], (7, 0)),
     ],
 )
-def test_the_command_runs_once_after_a_limited_wait(
-    orbctl, cluster, monkeypatch, *, options, waits, asked, notes
+def test_the_command_runs_once_or_fails_after_a_limited_wait(
+    orbctl, cluster, monkeypatch, *, options, waits, awaited, outcome
 ):
     monkeypatch.setattr("cli.execution.WAIT_S", 0)
     monkeypatch.setattr("cli.execution.WAITS_MAX", 3)
     cluster.exec_waits, cluster.exec_replies = waits, [pb.ExecOutput(exit_code=7)]
     result = orbctl("exec", *options, "shop.web", "--", "migrate")
-    sent = [one.start.may_wait for one in cluster.asked("Exec")]
-    assert (result.exit_code, sent, result.stderr.count(NOTE)) == (7, asked, notes)
+    assert [one.start.awaited_revision for one in cluster.asked("Exec")] == awaited
+    assert (result.exit_code, result.stderr.count(NOTE)) == outcome
