@@ -43,7 +43,7 @@ def target_of(look: Look, asked: Asked, *, may_wait: bool, awaited: int = 0) -> 
         _check_comes(state, asked, service, awaited)
     if service is not None and _is_replaced(state, service):
         new = _newest(state, asked, service)
-        if new is not None and (new.ready or new.served_since is None):
+        if new is not None and (awaited or new.ready or new.served_since is None):
             return Target(new, "")
         if new is None and may_wait and (awaited or 0 <= look.now - service.since < AWAITED_MS):
             why = (

@@ -129,3 +129,11 @@ def test_the_old_version_of_a_paused_release_gets_a_warning():
     toy.do(SteerRollout(app=SHOP, wish=Steering.PAUSE))
     warning = "the command runs in the old version of web/1: the release has failed or is paused"
     assert target(toy) == ("web/1", 1, warning)
+
+
+def test_who_has_waited_gets_the_new_version_also_if_it_has_turned_unhealthy():
+    toy = released(TaskState.RUNNING)
+    toy.run(5)
+    (new,) = (task for task in toy.state.tasks.values() if task.revision == 2)
+    toy.state.tasks[new.id] = replace(new, served_since=toy.now)
+    assert (target(toy, awaited=2), target(toy)) == (("web/1", 2, ""), ("web/1", 1, OLD))
