@@ -37,7 +37,8 @@ def check_own_ignore_file(build: BuildSpec) -> None:
 
 def _only_excluded_by(own: Sequence[str], main: Sequence[str]) -> list[str]:
     """The patterns of either file that *own* excludes, but *main* does not."""
-    named = (line.removeprefix("!") for line in (*own, *main))
+    patterns = [line.removeprefix("!") for line in (*own, *main)]
+    named = (*patterns, *(one.removeprefix("**/") for one in patterns))
     return [one for one in named if _excludes(own, one) and not _excludes(main, one)]
 
 

@@ -53,3 +53,8 @@ def test_who_asks_for_the_old_builder_gets_a_warning(tmp_path, monkeypatch, caps
     with pytest.raises(Failed, match="could not be built"):
         build(tmp_path, b".env*\n", b"")
     assert "Dockerfile.dockerignore needs BuildKit" in capsys.readouterr().err
+
+
+def test_a_pattern_for_any_depth_also_stands_for_the_top(tmp_path):
+    with pytest.raises(InvalidInput, match=r"such as `\.env`"):
+        build(tmp_path, b"**/.env\n", b"*/.env\n")
