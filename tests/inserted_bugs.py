@@ -236,8 +236,8 @@ BUGS = (
     Bug(
         "a-stand-in-for-one-time-work",
         "controlplane/reconcilers/silent_nodes.py",
-        "spec.is_global or runs_once(spec) or",
-        "spec.is_global or spec.is_job or",
+        "is_work = runs_once(spec) or",
+        "is_work = spec.is_job or",
         MIXED,
     ),
     Bug(
