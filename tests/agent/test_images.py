@@ -381,6 +381,7 @@ def test_a_task_fails_where_the_disk_has_no_room_for_its_image(
         with pytest.raises(RuntimeFailure, match=why) as failed:
             await waiting
         assert (failed.value.temporary, failed.value.path_missing) == (False, True)
+        assert bench.images._cleanup._needs_room.is_set()
 
     with_bench(tmp_path, story)
 
@@ -827,5 +828,28 @@ def test_a_pull_without_room_starts_the_cleanup(tmp_path: Path) -> None:
         fetch = {"image": "app:v2", "environment": "default"}
         await bench.images.answer(pb.AskImage(pin=f"app@{PIN}", fetch=fetch))
         assert bench.images._cleanup._needs_room.is_set()
+
+    with_bench(tmp_path, story, Full())
+
+
+def test_a_task_whose_pull_lacks_room_gets_a_spare_image_removed(tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr("agent.image_cleanup.LOOK_AGAIN_SECONDS", 0)
+
+    class Full(FakeImages):
+        async def pull(self, *_: object) -> None:
+            raise without_room(RuntimeFailure("no space left on device", temporary=True))
+
+    async def story(bench: Bench) -> None:
+        old = bench.store.add("app:v0", b"old")
+        bench.images._ledger.brought(old, "app:v0", Millis(0))
+        waiting = asyncio.ensure_future(bench.have(pinned(f"app@{PIN}")))
+        await bench.asked()
+        bench.images.take(pb.ServerMessage(login=pb.Login(task=1, host="docker.io")))
+        with pytest.raises(RuntimeFailure, match="no space"):
+            await waiting
+        for _ in ("unneeded", "spare"):
+            assert await bench.asked() == [pb.AgentMessage(held_images={"pins": [old]})]
+            bench.images.take(pb.ServerMessage(unneeded_images={"spare": [old]}))
+        await until(lambda: not bench.store.archives)
 
     with_bench(tmp_path, story, Full())

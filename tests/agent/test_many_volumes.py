@@ -48,3 +48,16 @@ def test_so_are_those_of_a_deleted_app_that_was_here_for_longer(
 
 def test_so_are_those_that_others_have_created(tmp_path: Path) -> None:
     assert read_by_new_agent(tmp_path).outside_volumes == ("company-blog_postgres-data-16",)
+
+
+def test_anonymous_ones_do_not_hide_the_named_one_of_a_newer_app(tmp_path, monkeypatch) -> None:
+    replicas = (ReplicaKey(*SHOP, "web", number) for number in range(1_000))
+    volumes = (*(f"prod.shop.{nameless(one, '/cache')}" for one in replicas), "prod.blog.data")
+
+    async def reported(_self):
+        return "", volumes
+
+    monkeypatch.setattr(AfterPreviews, "facts", reported)
+    monkeypatch.setattr(facts, "USE_EVERY_READS", 1)
+    read_by_new_agent(tmp_path, SHOP, times=2)
+    assert "prod.blog.data" in read_by_new_agent(tmp_path, SHOP, AppKey("prod", "blog")).volumes

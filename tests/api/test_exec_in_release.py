@@ -8,7 +8,8 @@ from controlplane.api.exec_in_release import AWAITED_MS, Awaited, target_of
 from controlplane.api.names import Asked
 from controlplane.state.commands import Steering, SteerRollout, UndoRelease
 from orb.errors import Conflict
-from orb.lifecycle import TaskState
+from orb.lifecycle import NodeStatus, TaskState
+from orb.spec import Mode, Mount, MountKind
 from orb.traffic import RolloutSpec
 from orb.work import Report
 from tests.api.looks import a_look
@@ -63,7 +64,8 @@ def test_the_new_version_need_not_be_ready(replicas):
 
 
 @pytest.mark.parametrize(
-    "asking", [{"name": "web/1"}, {"may_wait": False}, {"later_ms": AWAITED_MS}]
+    "asking",
+    [{"name": "web/1"}, {"may_wait": False}, {"later_ms": AWAITED_MS}, {"later_ms": -AWAITED_MS}],
 )
 def test_a_command_that_does_not_wait_gets_a_warning(asking):
     toy = released(TaskState.PREPARING)
@@ -71,17 +73,18 @@ def test_a_command_that_does_not_wait_gets_a_warning(asking):
     assert target(toy, **asking) == ("web/1", 1, OLD)
 
 
-def test_a_new_replica_with_other_data_is_not_taken_for_the_first():
-    toy = released(TaskState.RUNNING, replicas=2, mounts=(a_volume(),))
+@pytest.mark.parametrize("data", [a_volume(), Mount(kind=MountKind.BIND, source="/x", target="/x")])
+def test_a_new_replica_with_other_data_is_not_taken_for_the_first(data):
+    toy = released(TaskState.RUNNING, replicas=2, mounts=(data,))
     toy.behaviour = lambda task: (
         Report(task=task.id, state=TaskState.PREPARING)
         if (task.revision, task.replica.number) == (2, 1)
         else None
     )
-    spec = web(2, replicas=2, mounts=(a_volume(),))
+    spec = web(2, replicas=2, mounts=(data,))
     toy.apply_app(replace(spec, update=replace(spec.update, parallelism=2)))
     toy.run(10)
-    assert "web/2@n2 r2 RUNNING" in toy.living()
+    assert any(one.startswith("web/2") and one.endswith("r2 RUNNING") for one in toy.living())
     assert target(toy).startswith("waiting until web runs")
 
 
@@ -137,3 +140,36 @@ def test_who_has_waited_gets_the_new_version_also_if_it_has_turned_unhealthy():
     (new,) = (task for task in toy.state.tasks.values() if task.revision == 2)
     toy.state.tasks[new.id] = replace(new, served_since=toy.now)
     assert (target(toy, awaited=2), target(toy)) == (("web/1", 2, ""), ("web/1", 1, OLD))
+
+
+def test_a_new_task_on_a_silent_node_is_waited_for():
+    toy = released(TaskState.RUNNING)
+    toy.run(5)
+    (name,) = (task.node for task in toy.state.tasks.values() if task.revision == 2)
+    toy.state.nodes[name] = replace(toy.state.nodes[name], status=NodeStatus.SUSPECT)
+    assert target(toy) == WAITS
+
+
+def test_a_pause_does_not_refuse_a_new_version_that_runs():
+    toy = released(TaskState.RUNNING, mounts=(a_volume(),))
+    toy.run(5)
+    toy.do(SteerRollout(app=SHOP, wish=Steering.PAUSE))
+    assert target(toy, awaited=2) == ("web/1", 2, "")
+
+
+def test_a_pause_during_steps_gives_no_warning():
+    toy = released(TaskState.RUNNING, rollout=RolloutSpec(steps=(10, 100), approve=True))
+    toy.run(5)
+    toy.do(SteerRollout(app=SHOP, wish=Steering.PAUSE))
+    assert target(toy) == ("web/1", 1, "")
+
+
+def test_nothing_waits_for_a_job():
+    toy = released(TaskState.PREPARING, mode=Mode.REPLICATED_JOB)
+    assert target(toy) == ("web/1", 1, "")
+
+
+def test_nothing_waits_for_a_service_that_is_being_removed():
+    toy = released(TaskState.PREPARING)
+    toy.apply_app(a_service_spec("other"))
+    assert target(toy) == ("web/1", 1, "")

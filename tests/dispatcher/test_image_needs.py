@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 
 from controlplane.dispatcher.image_questions import KNOWN_FOR_S, ImageNeeds
+from controlplane.dispatcher.recent_images import recent_pins
 from controlplane.state.apply import apply
 from controlplane.state.commands import ApplyApp, Entry
 from controlplane.state.tables import SpecKey, State
@@ -138,3 +139,10 @@ def test_only_images_beyond_the_last_good_ones_are_spare(history, later, spare):
 
     run(story())
     assert told[-1].unneeded_images.spare == [*map(pin, spare)]
+
+
+def test_the_image_to_which_an_untried_service_returns_is_recent():
+    state = State()
+    for digit in "abcde":
+        declare(state, with_image(digit))
+    assert recent_pins(state.releases[SHOP], ways_back={1}) == {*map(pin, "acde")}

@@ -494,6 +494,27 @@ def test_a_command_runs_in_a_task(tmp_path: Path) -> None:
     ]
 
 
+def test_a_command_is_told_to_wait_for_a_version_and_refused_after_its_undo(tmp_path: Path) -> None:
+    async def story(served: Serving) -> tuple[int, str]:
+        control = served.control()
+        for image in ("web:1", "web:2"):
+            spec = to_message(an_app_spec(a_service_spec(image=image)), types_pb2.AppSpec)
+            await control.Apply(control_pb2.ApplyRequest(spec=spec), wait_for_ready=True)
+        start = control_pb2.ExecStart(name="web", command=["true"], may_wait=True)
+        told = await control.Exec([control_pb2.ExecInput(start=start)]).read()
+        start.awaited_revision = told.awaited.revision
+        await control.Undo(
+            control_pb2.UndoRequest(app={"environment": "default", "app": "shop"}, release=1)
+        )
+        return told.awaited.revision, await control.Exec(
+            [control_pb2.ExecInput(start=start)]
+        ).details()
+
+    revision, refusal = serve(tmp_path, story)
+    assert revision == 2
+    assert refusal.startswith("the command was not started: the new version of web was rolled back")
+
+
 def test_a_command_warns_that_it_runs_on_the_data_of_another_replica(tmp_path: Path) -> None:
     async def story(served: Serving) -> str:
         agents = {name: Agent(served, name) for name in ("n1", "n2")}

@@ -149,7 +149,8 @@ def test_a_config_that_is_no_text_is_written_by_its_path(tmp_path: Path) -> None
          "and has none")),
         ("secrets: [a]", "secrets: {a: {file: x, environment: Y}}",
          ("compose.yaml:2:11: the secret 'a' needs one of `file` or `environment`, "
-         "and has file and environment")),
+         "and has file and environment\n"
+         "  In an override, remove the former one, as with `file: !reset null`.")),
         ("configs: [{target: /x}]", "", "compose.yaml:1:38: a config needs a `source`"),
         ("configs: [{source: a, mod: 1}]", "configs: {a: {content: x}}",
          "compose.yaml:1:50: 'mod' is not a key of a config\n  Did you mean `mode`?"),

@@ -6,6 +6,7 @@ import pytest
 
 from controlplane.state.commands import Applied, Refused, RollBack, UndoRelease
 from controlplane.state.spared_databases import with_spared
+from controlplane.state.swapped_volumes import of_upgraded
 from controlplane.state.tables import State
 from controlplane.state.upgraded_databases import upgraded_since
 from orb.spec import Dependency, Mount, MountKind, VolumeSpec
@@ -194,3 +195,14 @@ def test_a_database_is_not_spared_if_it_would_get_another_volume():
     now, back = shop("pg", "db", "web", version=2), shop("site", "web")
     assert with_spared(now, back, command) is None
     assert with_spared(now, shop("", "", "web"), command) is not None
+
+
+def test_a_database_may_return_to_its_former_volume_with_its_old_image():
+    back, now = shop(NAMED[0], "db backup"), shop(NAMED[1], "db backup", version=2)
+    assert of_upgraded(back, now, ["db"]) == ""
+
+
+def test_a_new_image_may_get_a_former_volume_without_its_files(monkeypatch):
+    monkeypatch.setitem(TARGETS, "db", "/dumps")
+    kept, now = (shop(volume, "db backup", version=2) for volume in NAMED)
+    assert of_upgraded(kept, now, ["db"]) == ""
