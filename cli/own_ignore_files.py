@@ -1,9 +1,11 @@
 """Keeps Docker's old builder from copying what only the ignore file of a Dockerfile excludes."""
 
 import os
-from collections.abc import Sequence
-from pathlib import Path, PurePosixPath
+import re
+from collections.abc import Iterator, Sequence
+from pathlib import Path
 from posixpath import normpath
+from typing import Final, NamedTuple
 
 from cli.formatting import plain
 from cli.image_exclusions import IGNORE_FILE
@@ -11,19 +13,33 @@ from cli.screen import note
 from orb.errors import InvalidInput
 from orb.manifest.build_spec import BuildSpec
 
+_PART: Final = re.compile(r"\*\*/?|\[(?:\\.|[^\]\\])+\]|\\.|.", re.DOTALL)
+_WILDCARDS: Final = {"**/": "(?:.*/)?", "**": ".*", "*": "[^/]*", "?": "[^/]"}
+
+
+class _Rule(NamedTuple):
+    """One line of an ignore file. Its *pattern* also matches all below a folder."""
+
+    pattern: re.Pattern[str]
+    excludes: bool
+
 
 def check_own_ignore_file(build: BuildSpec) -> None:
-    """Only BuildKit reads `Dockerfile.dockerignore`. Raises InvalidInput if it excludes more than
-    `.dockerignore`; only warns if the user has asked for the old builder."""
+    """Only BuildKit reads `Dockerfile.dockerignore`. Raises InvalidInput if it excludes a file that
+    `.dockerignore` does not; only warns if the user has asked for the old builder."""
     if build.dockerfile_inline or not build.context.startswith("/"):
         return
-    main = Path(build.context, IGNORE_FILE)
-    own = Path(build.context, f"{build.dockerfile or 'Dockerfile'}{IGNORE_FILE}")
-    if not (lacking := _only_excluded_by(_lines(own), _lines(main))):
+    root, dockerfile = Path(build.context), build.dockerfile or "Dockerfile"
+    main, own = root / IGNORE_FILE, root / f"{dockerfile}{IGNORE_FILE}"
+    if not (rules := _rules(own)):
+        return
+    harmless = {main, own, root / dockerfile}
+    copied = (one for one in _copied(root, _rules(main)) if root / one not in harmless)
+    if (first := next((one for one in copied if _is_excluded(rules, one)), None)) is None:
         return
     problem = (
         f"{build.place}: {own} needs BuildKit, and this machine has no `docker buildx`: "
-        f"the image can get what it excludes, such as `{plain(lacking[0])}`"
+        f"the image can get what it excludes, such as `{plain(first)}`"
     )
     if os.environ.get("DOCKER_BUILDKIT") == "0":
         note(f"warning: {problem}")
@@ -35,29 +51,43 @@ def check_own_ignore_file(build: BuildSpec) -> None:
     )
 
 
-def _only_excluded_by(own: Sequence[str], main: Sequence[str]) -> list[str]:
-    """The patterns of either file that *own* excludes, but *main* does not."""
-    patterns = [line.removeprefix("!") for line in (*own, *main)]
-    named = (*patterns, *(one.removeprefix("**/") for one in patterns))
-    return [one for one in named if _excludes(own, one) and not _excludes(main, one)]
+def _copied(root: Path, rules: Sequence[_Rule]) -> Iterator[str]:
+    """The files and links that the builder gets, relative to *root*."""
+    has_exceptions = not all(one.excludes for one in rules)
+    for folder, folders, files in root.walk():
+        above = folder.relative_to(root)
+        entered = (one for one in folders if not _is_excluded(rules, str(above / one)))
+        folders[:] = sorted(folders if has_exceptions else entered)
+        paths = (str(above / one) for one in sorted(files))
+        yield from (one for one in paths if not _is_excluded(rules, one))
 
 
-def _excludes(lines: Sequence[str], path: str) -> bool:
-    """The last line decides that matches the path or a folder above it."""
-    places = (PurePosixPath(path), *PurePosixPath(path).parents[:-1])
-    for line in reversed(lines):
-        pattern = line.removeprefix("!")
-        if any(pattern == str(one) or one.full_match(pattern) for one in places):
-            return pattern == line
-    return False
+def _is_excluded(rules: Sequence[_Rule], path: str) -> bool:
+    """The last rule that matches decides."""
+    return next((one.excludes for one in reversed(rules) if one.pattern.fullmatch(path)), False)
 
 
-def _lines(file: Path) -> list[str]:
-    """The patterns as Docker reads them. The builder reports a file that cannot be read."""
+def _rules(file: Path) -> list[_Rule]:
+    """The lines as Docker reads them. The builder reports a file that cannot be read."""
     try:
         text = file.read_bytes().decode("utf-8-sig", errors="replace") if file.is_file() else ""
     except OSError:
         return []
     lines = (line.strip() for line in text.splitlines() if not line.startswith("#"))
-    signed = (("!" * line.startswith("!"), line.removeprefix("!").strip()) for line in lines)
-    return [sign + normpath(path).lstrip("/") for sign, path in signed if path.strip("/")]
+    signed = ((line.removeprefix("!").strip(), not line.startswith("!")) for line in lines)
+    return [_Rule(_pattern(path), excludes) for path, excludes in signed if path.strip("/")]
+
+
+def _pattern(line: str) -> re.Pattern[str]:
+    parts = _PART.findall(normpath(line).lstrip("/"))
+    return re.compile(f"{''.join(map(_expression, parts))}(?:/.*)?", re.DOTALL)
+
+
+def _expression(part: str) -> str:
+    if not (part.startswith("[") and part.endswith("]")):
+        return _WILDCARDS.get(part) or re.escape(part[-1])
+    is_negated = part.startswith("[^")
+    spans = re.findall(r"\\?(.)(?:-\\?(.))?", part[1 + is_negated : -1], re.DOTALL)
+    valid = ((low, high or low) for low, high in spans if low <= (high or low))
+    choice = "|".join(f"[{re.escape(low)}-{re.escape(high)}]" for low, high in valid) or "(?!)"
+    return f"(?!{choice})[^/]" if is_negated else f"(?:{choice})"
