@@ -168,8 +168,8 @@ class AgentConfig:
     )
     image_days: int = option(
         integer(0, IMAGE_DAYS_MAX),
-        "how many days to keep unused images that Orb has loaded; fewer if less than 15 % "
-        "of the disk is free",
+        "how many days to keep unused images that Orb has loaded, and untagged builds that it has "
+        "run; fewer if less than 15 % of the disk is free",
         default=7,
     )
     log_level: LogLevel = option(

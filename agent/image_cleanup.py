@@ -8,6 +8,7 @@ removed, nor are images whose entry in the ledger is unreadable.
 import asyncio
 import json
 import os
+import shutil
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
@@ -18,7 +19,7 @@ from agent.runtime.base import ImageStore, RuntimeFailure
 from orb.clock import Clock
 from orb.concurrency import run_until_first_ends
 from orb.ids import Millis
-from orb.images import is_identity, received_name
+from orb.images import is_identity, received_name, repository_of
 from orb.logs import Logger
 from orb.v1 import agent_pb2 as pb
 
@@ -78,10 +79,11 @@ class ImageLedger:
         if (image := self.images.get(pin)) is not None:
             self._change({**self.images, pin: replace(image, needed_at=now)})
 
-    def runs(self, pin: str, now: Millis) -> None:
+    def runs(self, pin: str, image: str, now: Millis) -> None:
         """Like `needed`, but add a build that was made on this machine. Its user's names are not
-        Orb's, so it is only deleted once the next build has taken them."""
-        if is_identity(pin) and pin not in self.images:
+        Orb's, so it is only deleted once the next build has taken them. An *image* that the
+        manifest names by its ID needs no name, and may be the user's only copy."""
+        if is_identity(pin) and repository_of(image) != "sha256" and pin not in self.images:
             self.brought(pin, received_name(pin), now)
         else:
             self.needed(pin, now)
@@ -138,6 +140,7 @@ class ImageCleanup:
         self._low_share = low_share
         self._answer: asyncio.Future[tuple[Sequence[str], Sequence[str]]] | None = None
         self._needs_room = asyncio.Event()
+        self._wanted_bytes = 0
         self.further_names: Callable[[str], Sequence[str]] = lambda _: ()
         """The names that Orb has given an image besides that in the ledger."""
 
@@ -152,9 +155,10 @@ class ImageCleanup:
             except RuntimeFailure as failure:
                 log.warning("old images were not removed", why=str(failure))
 
-    def make_room(self) -> None:
-        """Remove now all that a nearly full disk would lose: an image has found no room. It may
-        need more than the share that is kept free."""
+    def make_room(self, free_bytes: int = 0) -> None:
+        """Clean up now, because an image has found no room on the engine's disk. Go on until that
+        has *free_bytes*; if they are unknown, twice the share that is usually kept free."""
+        self._wanted_bytes = free_bytes
         self._needs_room.set()
 
     def answered(self, unneeded: Sequence[str], spare: Sequence[str] = ()) -> None:
@@ -204,7 +208,12 @@ class ImageCleanup:
 
     async def _is_low(self) -> bool:
         folder, _ = await self._store.folders()
-        return self._needs_room.is_set() or _free_share(folder) < self._low_share
+        share = _free_share(folder)
+        if share < self._low_share or not self._needs_room.is_set():
+            return share < self._low_share
+        if not self._wanted_bytes:
+            return share < 2 * self._low_share
+        return _could_have(folder, self._wanted_bytes)
 
     async def _spare(self) -> list[Brought]:
         """The images that only older releases need, in the order in which they came."""
@@ -276,6 +285,15 @@ class ImageCleanup:
             return None
         finally:
             self._answer = None
+
+
+def _could_have(folder: str, free_bytes: int) -> bool:
+    """Whether the disk of a folder has fewer *free_bytes*, but is large enough for them."""
+    try:
+        disk = shutil.disk_usage(folder)
+    except OSError:
+        return False
+    return disk.free < free_bytes < disk.total
 
 
 def _free_share(folder: str) -> float:

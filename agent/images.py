@@ -129,7 +129,7 @@ class Images:
         exact = pinned_name(with_tag(container.image), container.image_digest)
         await self._tags.restore(store, container.image_digest)
         if await store.is_there(exact, assignment.spec.placement.platform):
-            self._ledger.runs(container.image_digest, self._clock.now())
+            self._ledger.runs(container.image_digest, container.image, self._clock.now())
         elif container.pull_policy != "never" and not is_identity(container.image_digest):
             await self._pull(store, assignment, say)
         elif container.image_digest:
@@ -156,7 +156,7 @@ class Images:
                 self._ledger.brought(pin, pinned_name(image, pin), self._clock.now())
             raise
         except RuntimeFailure as failure:
-            self._make_room(if_needed=failure.no_room)
+            self._make_room(0 if failure.no_room else None)
             if failure.temporary and not failure.image_missing:  # an error of the engine
                 raise
             self._registries.heard(environment, host, used, failure)
@@ -183,7 +183,7 @@ class Images:
         try:
             await store.pull(exact, question.platform, login)
         except RuntimeFailure as failure:
-            self._make_room(if_needed=failure.no_room)
+            self._make_room(0 if failure.no_room else None)
             if failure.image_missing or not failure.temporary:  # no error of the engine
                 self._ledger.gone(pin)
                 self._registries.heard(environment, host_of(image), used, failure)
@@ -191,9 +191,9 @@ class Images:
             raise
         self._registries.heard(environment, host_of(image), used)
 
-    def _make_room(self, *, if_needed: bool) -> None:
-        if if_needed and self._cleanup:
-            self._cleanup.make_room()
+    def _make_room(self, free_bytes: int | None) -> None:
+        if free_bytes is not None and self._cleanup:
+            self._cleanup.make_room(free_bytes)
 
     # --- from other nodes ---------------------------------------------------------------------
     async def _receive_instead(
@@ -277,7 +277,7 @@ class Images:
             await coming.run()
         finally:
             del self._receiving[coming.pin]
-        self._make_room(if_needed=coming.lacks_room)
+        self._make_room(coming.engine_needs)
         if coming.is_loaded:
             self._ledger.brought(coming.wanted_as, coming.name, self._clock.now())
         for wait in [wait for wait in self._waits if wait.pin == coming.wanted_as]:

@@ -60,6 +60,8 @@ class Receiving:
         """Whether the received part belongs to another archive, so that it was deleted."""
         self.lacks_room = False
         """Whether a disk of this node has no room for the image, or takes no new file."""
+        self.engine_needs: int | None = None
+        """If it is the engine's disk: the free bytes that the image needs there; 0 if unknown."""
         self.over = asyncio.Event()
         """Set once the image is loaded or has failed."""
         self._image = wanted.image
@@ -97,6 +99,7 @@ class Receiving:
                 with suppress(OSError):
                     self._partial.clear()
             self.lacks_room = failure.no_room
+            self.engine_needs = 0 if failure.no_room else None
             self._fail(str(failure))
         except OSError as error:
             self._fail(f"the disk does not give it back: {error}")
@@ -258,6 +261,7 @@ class Receiving:
         for folder, more in (("", missing + (for_engine if shared else 0)), (root, for_engine)):
             free, needed = self._partials.free_bytes(folder), more + ROOM_LEFT_BYTES
             if 0 <= free < needed:
+                self.engine_needs = needed if folder or shared else None
                 return (
                     f"the image {self._image} needs {needed >> 20} MiB of free space on the disk of"
                     f" {folder or 'the agent'}, which has {free >> 20} MiB"

@@ -6,6 +6,7 @@ import threading
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -352,7 +353,9 @@ def test_a_pull_of_an_older_release_stays_if_a_recent_one_has_its_id(tmp_path, i
     assert bench.left == left
 
 
-def test_an_image_without_room_removes_the_spare_ones_at_once_and_only_once(tmp_path):
+def test_an_image_without_room_removes_the_spare_ones_at_once_and_only_once(tmp_path, monkeypatch):
+    monkeypatch.setattr("agent.image_cleanup._free_share", lambda _: 0.2)
+
     async def tell(bench: Bench) -> None:
         bench.needed.update({bench.old, bench.new})
         bench.spare.add(bench.old)
@@ -365,4 +368,25 @@ def test_an_image_without_room_removes_the_spare_ones_at_once_and_only_once(tmp_
         assert bench.left == [NEW, THEIRS]
         cleaning.cancel()
 
-    story(Bench(tmp_path, needed=set()), tell)
+    story(Bench(tmp_path, needed=set(), low_share=0.15), tell)
+
+
+@pytest.mark.parametrize(
+    ("wanted", "left"),
+    [(0, [OLD, NEW, THEIRS]), (50, [NEW, THEIRS]), (70, [THEIRS]), (200, [OLD, NEW, THEIRS])],
+)
+def test_it_stops_when_the_image_fits_and_spares_all_if_it_never_can(
+    tmp_path, monkeypatch, wanted, left
+):
+    bench = Bench(tmp_path, needed=set(), low_share=0.15)
+    bench.needed.update({bench.old, bench.new})
+    bench.spare.update(bench.needed)
+
+    def usage(_folder):
+        return SimpleNamespace(total=100, free=100 - 20 * len(bench.left))
+
+    monkeypatch.setattr("shutil.disk_usage", usage)
+    monkeypatch.setattr("agent.image_cleanup._free_share", lambda _: 0.4)
+    bench.cleanup.make_room(wanted)
+    story(bench, lambda bench: bench.cleanup.clean())
+    assert bench.left == left

@@ -381,7 +381,6 @@ def test_a_task_fails_where_the_disk_has_no_room_for_its_image(
         with pytest.raises(RuntimeFailure, match=why) as failed:
             await waiting
         assert (failed.value.temporary, failed.value.path_missing) == (False, True)
-        assert bench.images._cleanup._needs_room.is_set()
 
     with_bench(tmp_path, story)
 
@@ -834,6 +833,7 @@ def test_a_pull_without_room_starts_the_cleanup(tmp_path: Path) -> None:
 
 def test_a_task_whose_pull_lacks_room_gets_a_spare_image_removed(tmp_path, monkeypatch) -> None:
     monkeypatch.setattr("agent.image_cleanup.LOOK_AGAIN_SECONDS", 0)
+    monkeypatch.setattr("agent.image_cleanup._free_share", lambda _: 0.2)
 
     class Full(FakeImages):
         async def pull(self, *_: object) -> None:
@@ -853,3 +853,34 @@ def test_a_task_whose_pull_lacks_room_gets_a_spare_image_removed(tmp_path, monke
         await until(lambda: not bench.store.archives)
 
     with_bench(tmp_path, story, Full())
+
+
+@pytest.mark.parametrize(("is_shared", "wanted_mib"), [(True, [260]), (False, [])])
+def test_only_a_full_disk_of_the_engine_starts_the_cleanup(
+    tmp_path, monkeypatch, is_shared, wanted_mib
+) -> None:
+    wanted = []
+    monkeypatch.setattr(Partials, "free_bytes", lambda *_: 200 << 20)
+    monkeypatch.setattr(Partials, "are_on_the_disk_of", lambda *_: is_shared)
+
+    async def story(bench: Bench) -> None:
+        monkeypatch.setattr(bench.images._cleanup, "make_room", wanted.append)
+        exchange = bench.stream()
+        for part in (ABOUT, head(), None):
+            exchange.said.put_nowait(part)
+        await bench.receive(exchange)
+        await bench.transfers_end()
+
+    with_bench(tmp_path, story)
+    assert [one >> 20 for one in wanted] == wanted_mib
+
+
+def test_an_image_that_the_manifest_names_by_its_id_stays_the_users(tmp_path: Path) -> None:
+    store = FakeImages()
+    store.add(PIN, ARCHIVE)
+
+    async def story(bench: Bench) -> None:
+        await bench.have(pinned(image=PIN))
+        assert bench.images._ledger.images == {}
+
+    with_bench(tmp_path, story, store)
