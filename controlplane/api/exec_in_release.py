@@ -38,6 +38,13 @@ class Awaited(NamedTuple):
 def target_of(look: Look, asked: Asked, *, may_wait: bool, awaited: int = 0) -> Target | Awaited:
     """The target, or what to wait for. A caller that has *awaited* a revision never gets an older
     one. Raises NotFound, InvalidInput, Conflict."""
+    found = _found(look, asked, may_wait=may_wait, awaited=awaited)
+    if isinstance(found, Target) and found.task.revision < awaited:
+        raise _refusal(found.task.replica.owner, "was replaced before it ran")
+    return found
+
+
+def _found(look: Look, asked: Asked, *, may_wait: bool, awaited: int) -> Target | Awaited:
     state, service = look.state, _named_service(look.state, asked)
     if service is not None and awaited:
         _check_comes(state, asked, service, awaited)
@@ -56,17 +63,18 @@ def target_of(look: Look, asked: Asked, *, may_wait: bool, awaited: int = 0) -> 
 
 def _check_comes(state: State, asked: Asked, service: Service, awaited: int) -> None:
     """Raise Conflict if the version was taken back, or has stopped before a task of it ran."""
-    kept, name = state.releases[service.key.owner], service.key.service
-    changed = kept.get(service.release)
-    if service.revision != awaited and changed is not None and changed.restores:
-        why = "was rolled back or undone"
-    elif _status(state, service) in _STOPPED and _newest(state, asked, service) is None:
-        why = "has failed or is paused"
-    else:
-        return
-    raise Conflict(
-        f"the command was not started: the new version of {name} {why}",
-        remedy=f"`orbctl rollout history {service.key.app}` has the cause",
+    kept = state.releases[service.key.owner]
+    causes = filter(None, map(kept.get, (service.release, service.revision)))
+    if service.revision != awaited and any(one.restores for one in causes):
+        raise _refusal(service.key, "was rolled back or undone")
+    if _status(state, service) in _STOPPED and _newest(state, asked, service) is None:
+        raise _refusal(service.key, "has failed or is paused")
+
+
+def _refusal(key: ServiceKey, why: str) -> Conflict:
+    return Conflict(
+        f"the command was not started: the new version of {key.service} {why}",
+        remedy=f"`orbctl rollout history {key.app}` has the cause",
     )
 
 

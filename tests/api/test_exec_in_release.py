@@ -173,3 +173,15 @@ def test_nothing_waits_for_a_service_that_is_being_removed():
     toy = released(TaskState.PREPARING)
     toy.apply_app(a_service_spec("other"))
     assert target(toy) == ("web/1", 1, "")
+
+
+@pytest.mark.parametrize(
+    "later",
+    [web(1), web(3, rollout=RolloutSpec(steps=(10, 100))), a_service_spec("other")],
+    ids=["former manifest", "steps", "removed"],
+)
+def test_no_later_release_gives_the_old_version_to_who_has_waited(later):
+    toy = released(TaskState.PREPARING)
+    toy.apply_app(later)
+    with pytest.raises(Conflict, match="the new version of web was replaced before it ran"):
+        target(toy, awaited=2)
