@@ -38,7 +38,7 @@ async def send_image(client: Client, at: str, image: str, local: engine.LocalIma
         try:
             await push.run()
         except grpc.aio.AioRpcError as error:
-            told = translated(error)
+            told = Unavailable(push.failure) if push.failure else translated(error)
             led = client.channels.follow(error)
             if _is_final(error, told):
                 raise told from error
@@ -76,11 +76,14 @@ class _Push:
         self._sent = 0
         self.received = 0
         """Bytes that the first node has reported."""
+        self.failure = ""
+        """Why the last stream has failed, if the server has said so before its end."""
 
     async def run(self) -> None:
         """Run one stream to its end. Raises AioRpcError, Unavailable."""
         from orb.v1 import control_pb2 as pb
 
+        self.failure = ""
         stream = await self._client.channels.converse("PushImage", pb.PushImageOutput)
         try:
             start = pb.PushImageStart(
@@ -110,6 +113,8 @@ class _Push:
                         sending = begin(self._send(stream, said.wish))
                     case "progress":
                         self._show(said.progress)
+                    case "failure":
+                        self.failure = said.failure
                     case "done":
                         self._finish(said.done)
                         return

@@ -42,6 +42,8 @@ AGENTS_WITHIN_S: Final = 10.0
 """How long a search waits for agents to connect, in seconds; it then asks the others."""
 LOOK_EVERY_S: Final = 0.2
 START_WITHIN_S: Final = 10.0
+HEARD_WITHIN_S: Final = 0.5
+"""The time for a caller to read why its push has failed, in seconds; then the call ends."""
 NAME_CHARACTERS_MAX: Final = 512
 LAYERS_MAX: Final = 1_000
 
@@ -278,7 +280,12 @@ class _Push:
         about = types_pb2.ImageAbout(layers=self._start.layers)
         async with parts.dispatcher.relays.sink(node, start) as into:
             await into.outgoing.put(types_pb2.ImagePart(about=about))
-            await run_until_first_ends(_hand_on(requests, into), self._follow(into))
+            try:
+                await run_until_first_ends(_hand_on(requests, into), self._follow(into))
+            except Unavailable as error:
+                await self._write(pb.PushImageOutput(failure=error.message))
+                await asyncio.sleep(HEARD_WITHIN_S)
+                raise
         self._images.hold(self._start.pin, node)
         # An engine with another image store has given it another ID, and sends it only by that.
         await self._ask([node])

@@ -518,14 +518,16 @@ class PushImageStart(_message.Message):
     def __init__(self, image: _Optional[str] = ..., pin: _Optional[str] = ..., platform: _Optional[str] = ..., size_bytes: _Optional[int] = ..., layers: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class PushImageOutput(_message.Message):
-    __slots__ = ("wish", "progress", "done")
+    __slots__ = ("wish", "progress", "done", "failure")
     WISH_FIELD_NUMBER: _ClassVar[int]
     PROGRESS_FIELD_NUMBER: _ClassVar[int]
     DONE_FIELD_NUMBER: _ClassVar[int]
+    FAILURE_FIELD_NUMBER: _ClassVar[int]
     wish: _types_pb2.ImageWish
     progress: ImageProgress
     done: ImageHolders
-    def __init__(self, wish: _Optional[_Union[_types_pb2.ImageWish, _Mapping]] = ..., progress: _Optional[_Union[ImageProgress, _Mapping]] = ..., done: _Optional[_Union[ImageHolders, _Mapping]] = ...) -> None: ...
+    failure: str
+    def __init__(self, wish: _Optional[_Union[_types_pb2.ImageWish, _Mapping]] = ..., progress: _Optional[_Union[ImageProgress, _Mapping]] = ..., done: _Optional[_Union[ImageHolders, _Mapping]] = ..., failure: _Optional[str] = ...) -> None: ...
 
 class ImageProgress(_message.Message):
     __slots__ = ("node", "received_bytes")

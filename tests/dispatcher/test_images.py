@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from random import Random
+from types import SimpleNamespace
 from typing import Any
 
 import grpc
@@ -17,8 +18,11 @@ from agent.files import MemoryFiles
 from agent.link import dial_with
 from agent.runtime.fake import FakeRuntime
 from agent.store import MemoryStore
+from cli.engine import LocalImage
+from cli.image_push import send_image
 from controlplane.dispatcher import logins
 from orb.clock import SystemClock
+from orb.errors import Unavailable
 from orb.ids import NodeName, TaskId
 from orb.image_archive import parts_of
 from orb.images import Login, login_name, received_name
@@ -192,6 +196,39 @@ def test_a_push_that_broke_goes_on_at_the_node_that_has_a_part(tmp_path: Path) -
         assert (holders[0], sent) == (begun, len(ARCHIVE) - has)
 
     told(tmp_path, story, n1=FakeImages(), n2=FakeImages(), n3=FakeImages())
+
+
+def test_a_node_without_room_is_heard_although_the_user_is_still_sending(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def endless(*_: object) -> AsyncGenerator[bytes]:
+        while True:
+            yield ARCHIVE
+
+    async def story(served: Serving, _machines: dict[str, Machine]) -> None:
+        async def converse(*_: object) -> object:
+            call = served.control().PushImage()
+
+            async def read() -> object:
+                try:
+                    return await call.read()
+                except grpc.aio.AioRpcError:  # as gRPC does if the call ends during a write
+                    nothing = grpc.aio.Metadata()
+                    raise grpc.aio.AioRpcError(grpc.StatusCode.INTERNAL, nothing, nothing) from None
+
+            return SimpleNamespace(read=read, write=call.write, cancel=call.cancel)
+
+        client = SimpleNamespace(
+            channels=SimpleNamespace(converse=converse, follow=lambda _: False)
+        )
+        local = LocalImage(PIN, (), "linux/amd64", len(ARCHIVE), ())
+        with pytest.raises(Unavailable, match=r"needs 262 MiB of free space .* which has 1 MiB"):
+            await send_image(client, "engine", "app:v1", local)
+
+    monkeypatch.setattr("agent.partials.Partials.free_bytes", lambda *_: 1 << 20)
+    monkeypatch.setattr("cli.engine.archive", endless)
+    monkeypatch.setattr("cli.image_push.TRIES_MAX", 1)
+    told(tmp_path, story, n1=FakeImages())
 
 
 def test_a_node_that_needs_it_gets_it_from_one_that_can_send_it(tmp_path: Path) -> None:
