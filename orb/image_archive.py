@@ -1,7 +1,7 @@
 """Transfers an image as a stream of parts that can resume.
 
-The data are an engine's own archive. An engine writes the same archive every time; if the received
-part is not a prefix of it, everything is sent again.
+The data are an engine's own archive without its times, which is the same every time. If the
+received part is not a prefix of it, everything is sent again.
 
 The lowest layers are omitted for engines that already have them. An engine identifies a layer by
 its digest and those of all layers below it, and reads its file only if it lacks the layer.
@@ -17,6 +17,7 @@ from pathlib import Path
 from tempfile import TemporaryFile
 from typing import IO, Final, NamedTuple
 
+from orb.archive_times import without_times
 from orb.v1 import types_pb2 as pb
 
 Open = Callable[[], AsyncGenerator[bytes]]
@@ -152,11 +153,15 @@ async def parts_of(
     If the receiver has the lowest layers, the archive is written to a temporary file in *folder*.
     Raises OSError, and the errors of reading the archive.
     """
+
+    def repeatable() -> AsyncGenerator[bytes]:
+        return without_times(archive())
+
     if not wish.held_layers:
-        async for part in _parts(archive, wish, size_bytes):
+        async for part in _parts(repeatable, wish, size_bytes):
             yield part
         return
-    async with shortened(archive, wish.held_layers, folder) as shorter:
+    async with shortened(repeatable, wish.held_layers, folder) as shorter:
         async for part in _parts(shorter.open, wish, shorter.size_bytes):
             yield part
 
