@@ -1,0 +1,68 @@
+"""A service that is started again after a backup is not switched off by its first crashes."""
+
+from dataclasses import replace
+
+import pytest
+
+from orb.lifecycle import ReleaseStatus
+from orb.spec import RestartCondition, RestartPolicy
+from tests.factories import a_service_spec
+from tests.reconcilers.settling import failed
+from tests.reconcilers.test_joiners import Real
+
+WEB = a_service_spec(replicas=1, restart=RestartPolicy())
+OFF = replace(WEB, replicas=0)
+
+
+def started(*releases):
+    """The tasks of web crash during the first minute of the last of these releases."""
+    toy = Real(nodes=2)
+    for services in releases[:-1]:
+        toy.apply_app(*services)
+        toy.run(60)
+    until = toy.now + 60_000
+    toy.behaviour = lambda task: (
+        failed(task) if task.replica.service == "web" and toy.now < until else None
+    )
+    toy.apply_app(*releases[-1])
+    toy.run(400, 1_000)
+    return toy
+
+
+def running(toy):
+    return [one.partition("@")[0] for one in toy.living() if one.endswith("RUNNING")]
+
+
+def test_it_runs_once_its_database_answers():
+    db = a_service_spec("db", replicas=1)
+    toy = started((WEB, db), (OFF, replace(db, replicas=0)), (WEB, db))
+    assert (running(toy), toy.release()[:2]) == (["db/1", "web/1"], (3, ReleaseStatus.DONE))
+
+
+def test_the_failure_of_a_later_release_does_not_switch_it_off():
+    toy = started((WEB,), (OFF,), (WEB,))
+    broken = toy.release()[0] + 1
+    toy.behaviour = lambda task: failed(task) if task.revision == broken else None
+    toy.apply_app(a_service_spec(image="web:broken", replicas=1, restart=RestartPolicy()))
+    toy.run(200, 1_000)
+    assert (running(toy), toy.release()[:2]) == (["web/1"], (5, ReleaseStatus.DONE))
+
+
+UNTRIED = a_service_spec(image="web:untried", replicas=1, restart=RestartPolicy())
+WORK = replace(WEB, restart=RestartPolicy(condition=RestartCondition.ON_FAILURE))
+BLUE = a_service_spec("blue", replicas=1)
+
+
+@pytest.mark.parametrize(
+    ("releases", "left"),
+    [
+        (((WEB,), (replace(UNTRIED, replicas=0),), (UNTRIED,)), []),
+        (((WORK,), (replace(WORK, replicas=0),), (WORK,)), []),
+        (((WEB, BLUE), (OFF, BLUE), (WEB, replace(BLUE, replicas=0))), ["blue/1"]),
+        (((WEB,), (OFF,), (UNTRIED,)), []),
+    ],
+    ids=["untried version", "one-time work", "switch", "new version"],
+)
+def test_other_starts_are_rolled_back(releases, left):
+    toy = started(*releases)
+    assert (running(toy), toy.release()[:2]) == (left, (4, ReleaseStatus.DONE))
