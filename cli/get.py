@@ -11,7 +11,6 @@ from cli.columns import about
 from cli.completion import complete_name, completes
 from cli.formatting import local_time, plain
 from cli.naming import dotted, files_named, is_number, narrowed, with_container_name
-from cli.other_tools import usual
 from cli.output import (
     as_json,
     document_option,
@@ -27,6 +26,7 @@ from cli.screen import note
 from cli.suggestions import in_scope_of
 from orb.cluster import EventView
 from orb.errors import NotFound, OrbError
+from orb.lifecycle import TERMINAL
 from orb.passwords import discreet
 
 if TYPE_CHECKING:
@@ -49,6 +49,7 @@ WORDS: Final[Mapping[str, tuple[str, ...]]] = {
     "environments": ("environment", "envs", "namespaces", "namespace", "ns"),
 }
 """Kinds, with the names that other tools use for them."""
+_ENDED: Final = frozenset(state.name.lower() for state in TERMINAL)
 _FILES: Final = ("configs", "secrets")
 
 MAY_KNOW_NOTHING: Final = (
@@ -145,8 +146,8 @@ def _release_or_time(text: str) -> str:
     metavar="RELEASE|TIME",
     help="As declared by a release or at a time: 12, 2h, 2024-05-01T12:00:00Z.",
 )
-@usual("-a", "--all")
-@click.option("-q", "--quiet", "output", flag_value="name", hidden=True)
+@click.option("-a", "--all", "with_ended", is_flag=True, hidden=True)
+@click.option("-q", "--quiet", is_flag=True, hidden=True)
 @click.option(
     "--stale", is_flag=True, help="Accept the answer of any server, also without a leader."
 )
@@ -162,6 +163,8 @@ def get(
     app: str,
     limit: int,
     at: str,
+    with_ended: bool,
+    quiet: bool,
     stale: bool,
 ) -> None:
     """List services, replicas, nodes, releases, events, configs or secrets.
@@ -170,6 +173,7 @@ def get(
     of other tools work too: pods, tasks, deployments.
     """
     warn_of_idle_node(kind, node)
+    output = "name" if quiet else output
     query = narrowed(
         Query(
             kind=kind,
@@ -190,6 +194,8 @@ def get(
             return
         views = await client.get(meant)
         views = files_named(name, views) if kind in _FILES else views
+        if quiet and kind == "replicas" and not with_ended:  # scripts ask whether it runs
+            views = tuple(one for one in views if getattr(one, "state", "") not in _ENDED)
         if name and not views and output in {"table", "wide"}:
             raise missing(kind, name, query.environment)
         is_past = bool(at and views) and kind == "services" and output in {"table", "wide"}

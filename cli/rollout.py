@@ -10,6 +10,7 @@ from cli.columns import view_table
 from cli.completion import complete_name
 from cli.finished_tools import followers
 from cli.formatting import coloured, local_time, now, plain
+from cli.idle_restarts import declared_app, warnings_of_restart
 from cli.naming import COUNT_MAX, find_app, of_container_name, split_release
 from cli.older_servers import failed_replica
 from cli.output import document_option, listing, print_document, print_views, single
@@ -234,11 +235,21 @@ def restart(
             await wait_for_paused_release(
                 client, environment, found[0].app, services, None if detach else timeout
             )
+        await _warn_of_what_stays(client, scope, found[0].app, services)
         ask_or_warn_of(await what_resumes(client, environment, found[0].app), yes=yes)
         applied = await client.restart(environment, found[0].app, services, reason)
         await report_and_wait(client, environment, [applied], None if detach else timeout, output)
 
     scope.run(work)
+
+
+async def _warn_of_what_stays(
+    client: Client, scope: Scope, app: str, services: Collection[str]
+) -> None:
+    if (spec := (await client.describe(scope.environment, app, "app")).spec) is not None:
+        declared = declared_app(scope.environment, here=scope.is_here)
+        for warning in warnings_of_restart(spec, services, declared):
+            note(f"warning: {warning}")
 
 
 async def _note_service_of_same_name(client: Client, environment: str, app: str) -> None:

@@ -1,0 +1,50 @@
+"""Warns where `restart` does less than that of Compose."""
+
+import os
+from collections.abc import Collection, Iterator
+
+from cli.formatting import listed
+from orb.errors import OrbError
+from orb.spec import AppSpec, ServiceSpec
+
+
+def warnings_of_restart(
+    app: AppSpec, names: Collection[str], declared: AppSpec | None
+) -> Iterator[str]:
+    """What a restart of these services, or else of all, leaves as it is. *declared* is the app of
+    the manifest in this folder."""
+    services = [one for one in app.services if not names or one.name in names]
+    off = [one.name for one in services if not (one.replicas or one.is_global or one.autoscale)]
+    if off:
+        yield (
+            f"a restart does not start what has 0 replicas: {listed(off)}; "
+            f"`orbctl scale {app.name}.{off[0]}=1` does"
+        )
+    if declared is None or declared.name != app.name:
+        return
+    here = {one.name: one for one in declared.services}
+    if edited := [one.name for one in services if _has_other_files(one, here.get(one.name))]:
+        yield (
+            f"the files of {listed(edited)} in this folder differ from those in the cluster, and a "
+            "restart does not send them; `orbctl apply` does"
+        )
+
+
+def declared_app(environment: str, *, here: bool) -> AppSpec | None:
+    """The app of the manifest in this folder; None if there is no readable one."""
+    from orb import manifest
+
+    try:
+        loaded = manifest.load(
+            (), environment=os.environ, target_environment=environment, here=here
+        )
+    except OrbError:
+        return None
+    return loaded.app
+
+
+def _has_other_files(running: ServiceSpec, declared: ServiceSpec | None) -> bool:
+    """Stored secrets do not count: a manifest has no digest of them."""
+    grants = declared.task.container.files if declared else ()
+    has = {one.target: one.digest for one in running.task.container.files}
+    return bool(has) and any(one.digest not in {"", has.get(one.target)} for one in grants)
