@@ -3,6 +3,7 @@
 import os
 import re
 from collections.abc import Iterator, Sequence
+from itertools import accumulate
 from pathlib import Path
 from posixpath import normpath
 from typing import Final, NamedTuple
@@ -14,12 +15,13 @@ from orb.errors import InvalidInput
 from orb.manifest.build_spec import BuildSpec
 
 _PART: Final = re.compile(r"\*\*/?|\[(?:\\.|[^\]\\])+\]|\\.|.", re.DOTALL)
-_WILDCARDS: Final = {"**/": "(?:.*/)?", "**": ".*", "*": "[^/]*", "?": "[^/]"}
+_WILDCARDS: Final = {"**/": "(?:.*/)?", "**": "(?:.*/)?", "*": "[^/]*", "?": "[^/]"}
 
 
 class _Rule(NamedTuple):
-    """One line of an ignore file. Its *pattern* also matches all below a folder."""
+    """One line of an ignore file."""
 
+    text: str
     pattern: re.Pattern[str]
     excludes: bool
 
@@ -46,25 +48,40 @@ def check_own_ignore_file(build: BuildSpec) -> None:
         return
     raise InvalidInput(
         problem,
-        remedy=f"install Docker's buildx plugin, or copy its lines to {main}; with "
+        remedy=f"install Docker's buildx plugin, or replace {main} with that file; with "
         "DOCKER_BUILDKIT=0, it is built anyway",
     )
 
 
 def _copied(root: Path, rules: Sequence[_Rule]) -> Iterator[str]:
-    """The files and links that the builder gets, relative to *root*."""
-    has_exceptions = not all(one.excludes for one in rules)
+    """The files and links that the old builder gets, relative to *root*. It enters an excluded
+    folder only for an exception that names it."""
+    exceptions = [f"{one.text}/" for one in rules if not one.excludes]
+
+    def is_entered(folder: str) -> bool:
+        is_named = any(one.startswith(f"{folder}/") for one in exceptions)
+        return is_named or not _is_excluded(rules, folder)
+
     for folder, folders, files in root.walk():
         above = folder.relative_to(root)
-        entered = (one for one in folders if not _is_excluded(rules, str(above / one)))
-        folders[:] = sorted(folders if has_exceptions else entered)
+        folders[:] = sorted(one for one in folders if is_entered(str(above / one)))
         paths = (str(above / one) for one in sorted(files))
         yield from (one for one in paths if not _is_excluded(rules, one))
 
 
 def _is_excluded(rules: Sequence[_Rule], path: str) -> bool:
-    """The last rule that matches decides."""
-    return next((one.excludes for one in reversed(rules) if one.pattern.fullmatch(path)), False)
+    """The last rule that matches decides, and one that has matched a folder also holds below it.
+    But Docker does not try a rule that would not change the result so far."""
+    inherited: set[int] = set()
+    is_excluded = False
+    for place in accumulate(path.split("/"), lambda above, name: f"{above}/{name}"):
+        is_excluded = False
+        for number, rule in enumerate(rules):
+            if rule.excludes != is_excluded and rule.pattern.fullmatch(place):
+                inherited.add(number)
+            if number in inherited:
+                is_excluded = rule.excludes
+    return is_excluded
 
 
 def _rules(file: Path) -> list[_Rule]:
@@ -75,12 +92,19 @@ def _rules(file: Path) -> list[_Rule]:
         return []
     lines = (line.strip() for line in text.splitlines() if not line.startswith("#"))
     signed = ((line.removeprefix("!").strip(), not line.startswith("!")) for line in lines)
-    return [_Rule(_pattern(path), excludes) for path, excludes in signed if path.strip("/")]
+    clean = ((normpath(path).lstrip("/"), sign) for path, sign in signed if path.strip("/"))
+    return [_Rule(text, _pattern(text), excludes) for text, excludes in clean]
 
 
 def _pattern(line: str) -> re.Pattern[str]:
-    parts = _PART.findall(normpath(line).lstrip("/"))
-    return re.compile(f"{''.join(map(_expression, parts))}(?:/.*)?", re.DOTALL)
+    """`**` stands for folders; at the end, or at the start of a plain name, for any text."""
+    parts = _PART.findall(line)
+    expressions = [*map(_expression, parts)]
+    if parts[:1] == ["**"] and not re.search(r"[*?\[\]\\]", line[2:]):
+        expressions[0] = ".*"
+    if parts[-1:] == ["**"]:
+        expressions[-1] = ".*"
+    return re.compile("".join(expressions), re.DOTALL)
 
 
 def _expression(part: str) -> str:

@@ -43,6 +43,8 @@ def no_choice_of_builder(monkeypatch):
         (b"secret*", b"secret*\n!*.md", "secrets.md"),
         (b"key[0-9]\n", b"key[^1]", "key1"),
         (b"keys", b"", "keys/a/b"),
+        (b"config", b"config\n!config/*.json\nconfig", "config/keys.json"),
+        (b"certs/*.pem", b"certs/**.pem", "certs/key.pem"),
     ],
 )
 def test_a_build_is_refused_if_only_that_file_excludes_something(tmp_path, own, main, file):
@@ -56,6 +58,7 @@ def test_a_build_is_refused_if_only_that_file_excludes_something(tmp_path, own, 
         (b".env*\n", b"", ".env", Builder.BUILDX),
         (b".env*\n**/Dockerfile*\n", b"", "app.py", Builder.OLD),
         (b"logs/dev\n./.env\n", b"logs\n.env*\n", "logs/dev/1", Builder.OLD),
+        (b"modules", b"modules\n!**/package.json", "modules/a/package.json", Builder.OLD),
         (b"*.py[cod]", b"*.pyc\n*.pyo\n*.pyd", "a.pyc", Builder.OLD),
         (b"\xef\xbb\xbf/old/ \r\n!.env.example\r\n", b"old\n.env*", "old/a", Builder.OLD),
     ],
@@ -73,6 +76,6 @@ def test_who_asks_for_the_old_builder_gets_a_warning(tmp_path, monkeypatch, caps
 
 
 @given(st.text(alphabet="az/*?[]^-\\.(|&~", min_size=1, max_size=12))
-def test_any_line_is_a_pattern_that_covers_what_is_below_its_matches(line):
-    pattern = _pattern(line)
-    assert not pattern.fullmatch("a") or pattern.fullmatch("a/z")
+def test_any_line_is_a_pattern_and_matches_itself_once_it_is_escaped(line):
+    assert _pattern(line).pattern
+    assert _pattern("".join(f"\\{letter}" for letter in line)).fullmatch(line)
