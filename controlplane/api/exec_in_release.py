@@ -48,9 +48,11 @@ def _found(look: Look, asked: Asked, *, may_wait: bool, awaited: int) -> Target 
     state, service = look.state, _named_service(look.state, asked)
     if service is not None and awaited:
         _check_comes(state, asked, service, awaited)
+        if (new := _newest(state, asked, service)) is not None:
+            return Target(new, "")
     if service is not None and _is_replaced(state, service):
         new = _newest(state, asked, service)
-        if new is not None and (awaited or new.ready or new.served_since is None):
+        if new is not None and (new.ready or new.served_since is None):
             return Target(new, "")
         if new is None and may_wait and (awaited or 0 <= look.now - service.since < AWAITED_MS):
             why = (

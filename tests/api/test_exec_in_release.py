@@ -150,8 +150,9 @@ def test_a_new_task_on_a_silent_node_is_waited_for():
     assert target(toy) == WAITS
 
 
-def test_a_pause_does_not_refuse_a_new_version_that_runs():
-    toy = released(TaskState.RUNNING, mounts=(a_volume(),))
+@pytest.mark.parametrize("mounts", [(), (a_volume(),)])
+def test_a_pause_does_not_refuse_a_new_version_that_runs(mounts):
+    toy = released(TaskState.RUNNING, mounts=mounts)
     toy.run(5)
     toy.do(SteerRollout(app=SHOP, wish=Steering.PAUSE))
     assert target(toy, awaited=2) == ("web/1", 2, "")
