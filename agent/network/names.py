@@ -26,7 +26,7 @@ ZONE: Final = "orb"
 """The domain of all service names, and of no others."""
 _PORT_LABEL: Final = re.compile(r"_([a-z0-9-]{1,63})[.]_(tcp|udp)[.](.+)")
 _REPLICA_LABEL: Final = re.compile(r"(\d{1,9})[.](.+)")
-_REPLICA_END: Final = re.compile(r"([^.]+)-(\d{1,9})([.].+)?")
+_REPLICA_END: Final = re.compile(r"([^.]+)-(0|[1-9]\d{0,8})([.].+)?")
 """Another form of a replica's name, common in member lists: `db-1`."""
 _CONTAINER: Final = re.compile(r"[-_](.+)[-_]\d{1,9}")
 """What Docker Compose puts after the name of a project to name a container: `-db-1`, `_db_1`."""

@@ -48,8 +48,8 @@ def test_a_host_name_with_the_number_of_the_replica_leads_to_that_one() -> None:
         answer = names.answer(question(name), SHOP)
         return None if answer is None else answer.addresses
 
-    assert [found(name) for name in ("db-1", "db-2", "db-9", "db-x", "db-")] == [
-        ("172.18.0.5",), ("172.18.0.6",), (), None, None,
+    assert [found(name) for name in ("db-1", "db-2", "db-9", "db-x", "db-", "db-01")] == [
+        ("172.18.0.5",), ("172.18.0.6",), (), None, None, None,
     ]  # fmt: skip
 
 
