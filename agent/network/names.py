@@ -35,7 +35,7 @@ _LASTING: Final = re.compile(r"[^.]+-(\d{1,9})-([0-9a-f]{8})")
 """The host name of a replica with data."""
 _TASKS: Final = "tasks."
 """The prefix that selects all containers of a service, ready or not."""
-_NUMBER: Final = re.compile(r"[0-9]{1,9}")
+_NUMBER: Final = re.compile(r"0|[1-9][0-9]{0,8}")
 _REVERSE: Final = ".in-addr.arpa"
 _WHERE: Final = frozenset({Kind.A, Kind.AAAA, Kind.MX, Kind.ANY})
 """The record types that lead to a host. Without an MX record, mail goes to its address."""
