@@ -91,7 +91,7 @@ def where_it_listens(network: Path, port: int) -> str:
     if own:
         return ""
     shown = sorted({_shown(address, at) for at, address in listeners})[:LISTENERS_SHOWN_MAX]
-    remedy = f"name that port in the manifest, or let it listen on {port}"
+    remedy = f"name that port in `expose` or `ports`, or let it listen on {port}"
     return f"it listens on {', '.join(shown)}: {remedy}"
 
 

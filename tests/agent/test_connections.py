@@ -24,7 +24,7 @@ def test_only_a_connection_that_the_server_has_taken_and_not_closed_counts() -> 
 
 
 OWN = "it listens on 127.0.0.1:3000, which only its own container reaches: let it listen on 0.0.0.0"
-OTHER = "it listens on port 8080: name that port in the manifest, or let it listen on 3000"
+OTHER = "it listens on port 8080: name that port in `expose` or `ports`, or let it listen on 3000"
 
 
 @pytest.mark.parametrize(
