@@ -15,7 +15,6 @@ from typing import Final
 
 from controlplane.dispatcher.needed_room import NeededRoom
 from controlplane.dispatcher.routes import Routes
-from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.indexes import served_by
 from controlplane.state.tables import Node, State, Task
 from orb.colocation import service_in
@@ -32,10 +31,6 @@ requests while another task waits for the room, or a dependency for its own stop
 ALONE_MS_MAX: Final = Millis(2_000)
 """How long connections of other protocols may last if no other task of the service takes new ones.
 Those of a pool do not end by themselves, and all other clients would wait for them too."""
-ALONE_REQUESTS_MS_MAX: Final = Millis(6_000)
-"""The same for HTTP requests, if the successor waits for this stop: one WebSocket would keep the
-service down. By then proxies have ended their checks, which would cut the requests that a program
-still answers after its signal (agent.network.proxy.workers.CHECKED_SECONDS)."""
 CHANGES_MAX: Final = 1_000
 """Versions whose time is remembered; a proxy that is further behind is late since the oldest."""
 
@@ -190,11 +185,8 @@ class Handover:
     def _limit(self, task: Task, held: TaskId, settled: _Settled, now: Millis) -> Millis:
         """How long requests of the task may delay the stop of *held*: itself, or its sidecar."""
         leaving = self.leaving[held]
-        if not self._is_served(task.replica.owner):
-            if task.id not in settled.requests:
-                return min(leaving.grace_ms, ALONE_MS_MAX)
-            if _blocks_successor(self._state, task):
-                return min(leaving.grace_ms, ALONE_REQUESTS_MS_MAX)
+        if task.id not in settled.requests and not self._is_served(task.replica.owner):
+            return min(leaving.grace_ms, ALONE_MS_MAX)
         is_own = task.id == held  # a sidecar may serve nothing, and must not delay its release long
         may_last = is_own and task.id in settled.requests and _is_replaced(self._state, task)
         if not may_last or held in self._routes.order.awaited or self._room.is_held_by(task, now):
@@ -336,14 +328,6 @@ def _is_replaced(state: State, task: Task) -> bool:
     """Whether a task of another revision serves for the replica."""
     others = state.tasks_in(task.replica)
     return any(one.wanted and one.revision != task.revision and served_by(one) for one in others)
-
-
-def _blocks_successor(state: State, task: Task) -> bool:
-    """Whether its replica gets another task, but only after the end of this one."""
-    service = state.services.get(task.replica.owner)
-    if service is None or not service.stops_first or is_outgoing(state, service.key):
-        return False
-    return service.spec.is_global or task.replica.number <= service.spec.replicas
 
 
 def _gets_requests(state: State, task: Task) -> bool:

@@ -4,11 +4,9 @@ from dataclasses import dataclass, field, replace
 
 import pytest
 
-from agent.network.proxy.workers import CHECKED_SECONDS
 from controlplane.dispatcher.connection_draining import (
     ACKNOWLEDGE_MS_MAX,
     ALONE_MS_MAX,
-    ALONE_REQUESTS_MS_MAX,
     REQUESTS_MS_MAX,
     Handover,
 )
@@ -400,21 +398,6 @@ def test_other_clients_of_a_database_do_not_wait_until_its_connections_end() -> 
     assert scene.released() == []
     assert scene.released(ALONE_MS_MAX - 1) == []
     assert scene.released(1) == [1]
-
-
-@pytest.mark.parametrize(
-    ("keeps", "replicas", "waits_ms"),
-    [(("/data",), 1, ALONE_REQUESTS_MS_MAX), (("/data",), 0, GRACE_MS), ((), 1, GRACE_MS)],
-)
-def test_a_websocket_does_not_keep_the_only_replica_from_its_successor(keeps, replicas, waits_ms):
-    scene = Scene(a_scene(serving(1), serving(2, service="db")))
-    web = scene.state.services[key := scene.state.tasks[1].replica.owner]
-    scene.state.services[key] = replace(web, keeps=keeps, spec=replace(web.spec, replicas=replicas))
-    scene.connect("n1", "n2")
-    scene.stop(1)
-    download(scene)
-    assert (scene.released(), scene.released(waits_ms - 1), scene.released(1)) == ([], [], [1])
-    assert waits_ms > CHECKED_SECONDS * 1_000
 
 
 def test_a_download_has_the_grace_period_if_nobody_takes_its_place_or_its_room_is_needed() -> None:
