@@ -56,7 +56,6 @@ from controlplane.state.rollback_notes import (
 )
 from controlplane.state.spared_databases import note_on_spared, runs_on, with_spared
 from controlplane.state.stamp import Stamp
-from controlplane.state.started_again import only_starts_again
 from controlplane.state.tables import Release, State
 from controlplane.state.undo_refusals import secrets_of, why_no_target
 from controlplane.state.upgraded_databases import with_upgraded
@@ -268,16 +267,10 @@ def last_good(state: State, now: Release, name: str = "") -> Release | None:
     return served_targets.after_failure(state, first, name) or good_before(state, first)
 
 
-def _stays(state: State, good: Release, now: Release, failed: str) -> bool:
-    """Whether a return to *good* would do nothing, or only harm."""
-    is_useless = good.spec == now.spec or changed_work.is_all_of(state, good)
-    return is_useless or only_starts_again(state, good, now, failed)
-
-
 def _way_back(state: State, now: Release, command: RollBack) -> _WayBack | None:
     """The app after the rollback; None without an earlier good release."""
     good = last_good(state, now, command.service)
-    if good is None or _stays(state, good, now, command.service):
+    if good is None or good.spec == now.spec or changed_work.is_all_of(state, good):
         return None
     spec, who = with_later_counts(state, good, now, command.service), ""
     but = "" if spec == good.spec else ", with the replicas that were asked for since"

@@ -14,18 +14,18 @@ WEB = a_service_spec(replicas=1, restart=RestartPolicy())
 OFF = replace(WEB, replicas=0)
 
 
-def started(*releases):
-    """The tasks of web crash during the first minute of the last of these releases."""
+def started(*releases, crashes_s=60):
+    """The tasks of web crash at the beginning of the last of these releases."""
     toy = Real(nodes=2)
     for services in releases[:-1]:
         toy.apply_app(*services)
         toy.run(60)
-    until = toy.now + 60_000
+    until = toy.now + crashes_s * 1_000
     toy.behaviour = lambda task: (
         failed(task) if task.replica.service == "web" and toy.now < until else None
     )
     toy.apply_app(*releases[-1])
-    toy.run(400, 1_000)
+    toy.run(crashes_s + 340, 2_000)
     return toy
 
 
@@ -46,6 +46,11 @@ def test_the_failure_of_a_later_release_does_not_switch_it_off():
     toy.apply_app(a_service_spec(image="web:broken", replicas=1, restart=RestartPolicy()))
     toy.run(200, 1_000)
     assert (running(toy), toy.release()[:2]) == (["web/1"], (5, ReleaseStatus.DONE))
+
+
+def test_it_returns_to_0_if_it_still_crashes_at_the_deadline():
+    toy = started((WEB,), (OFF,), (WEB,), crashes_s=900)
+    assert (running(toy), toy.release()[:2]) == ([], (4, ReleaseStatus.DONE))
 
 
 UNTRIED = a_service_spec(image="web:untried", replicas=1, restart=RestartPolicy())
