@@ -5,16 +5,18 @@ from collections.abc import Collection, Iterator
 
 from cli.formatting import listed
 from orb.errors import OrbError
+from orb.one_time_work import looks_like_work
 from orb.spec import AppSpec, ServiceSpec
 
 
 def warnings_of_restart(
     app: AppSpec, names: Collection[str], declared: AppSpec | None
 ) -> Iterator[str]:
-    """What a restart of these services, or else of all, leaves as it is. *declared* is the app of
-    the manifest in this folder."""
-    services = [one for one in app.services if not names or one.name in names]
-    off = [one.name for one in services if not (one.replicas or one.is_global or one.autoscale)]
+    """What a restart of these services, or else of all but jobs, leaves as it is. *declared* is
+    the app of the manifest in this folder; the user may have applied it with an override."""
+    services = [one for one in app.services if one.name in names or not (names or one.is_job)]
+    meant = (one for one in services if not looks_like_work(app.services, one))
+    off = [one.name for one in meant if not (one.replicas or one.is_global or one.autoscale)]
     if off:
         yield (
             f"a restart does not start what has 0 replicas: {listed(off)}; "
@@ -26,7 +28,8 @@ def warnings_of_restart(
     if edited := [one.name for one in services if _has_other_files(one, here.get(one.name))]:
         yield (
             f"the files of {listed(edited)} in this folder differ from those in the cluster, and a "
-            "restart does not send them; `orbctl apply` does"
+            "restart does not send them; if you have edited them, repeat your last `apply`, with "
+            "the same options and variables"
         )
 
 

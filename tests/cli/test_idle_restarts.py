@@ -11,12 +11,15 @@ MANIFEST = """name: shop
 services:
   web: {image: web, volumes: ['./conf:/etc/web:ro'], secrets: [key]}
   db: {image: db, deploy: {replicas: 0}}
+  restore: {image: db, deploy: {replicas: 0, mode: replicated-job}}
+  seed: {image: db, restart: 'no', deploy: {replicas: 0}}
 secrets: {key: {external: true}}
 """
 OFF = "warning: a restart does not start what has 0 replicas: db; `orbctl scale shop.db=1` does"
 EDITED = (
     "warning: the files of web in this folder differ from those in the cluster, and a restart does "
-    "not send them; `orbctl apply` does"
+    "not send them; if you have edited them, repeat your last `apply`, with the same options and "
+    "variables"
 )
 
 
