@@ -68,7 +68,8 @@ def has_failed_with_newest(survey: Survey, release: Release, place: Place) -> bo
     fails = _has_tried_enough(survey, release, place) or _failed_while_monitored(
         survey, release, place
     )
-    return fails and not may_still_crash(survey, release, place.service)
+    is_excused = fails and may_still_crash(survey, release, place.service)
+    return is_over(place, survey.now) if is_excused else fails
 
 
 def has_quit(survey: Survey, place: Place) -> bool:

@@ -71,3 +71,25 @@ BLUE = a_service_spec("blue", replicas=1)
 def test_other_starts_are_rolled_back(releases, left):
     toy = started(*releases)
     assert (running(toy), toy.release()[:2]) == (left, (4, ReleaseStatus.DONE))
+
+
+def test_a_release_during_the_wait_keeps_its_rollback():
+    api, broken = (a_service_spec("api", image=one, replicas=1) for one in ("api:1", "api:2"))
+    toy = Real(nodes=2)
+    for services in ((WEB, api), (OFF, api)):
+        toy.apply_app(*services)
+        toy.run(60)
+    toy.behaviour = lambda task: failed(task) if task.replica.service == "web" else None
+    for services in ((WEB, api), (WEB, broken)):
+        toy.apply_app(*services)
+        toy.run(300, 2_000)
+    images = [
+        toy.state.spec_of(one).container.image for one in toy.state.tasks.values() if one.wanted
+    ]
+    assert (images, toy.release()[:2]) == (["api:1"], (5, ReleaseStatus.DONE))
+
+
+def test_used_up_attempts_do_not_wait_for_the_deadline():
+    limited = replace(WEB, restart=RestartPolicy(attempts_max=2))
+    toy = started((limited,), (replace(limited, replicas=0),), (limited,))
+    assert (running(toy), toy.release()[:2]) == ([], (4, ReleaseStatus.DONE))
