@@ -12,7 +12,6 @@ from controlplane.reconcilers.replica_tasks import (
     is_over,
     place_of,
 )
-from controlplane.reconcilers.started_again import may_still_crash
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.sweep import PROVE_MS
 from controlplane.reconcilers.updated import watch_ms
@@ -65,11 +64,9 @@ def has_failed_with_newest(survey: Survey, release: Release, place: Place) -> bo
         return False
     if has_quit(survey, place) and not gets_another_try(survey, place):
         return True
-    fails = _has_tried_enough(survey, release, place) or _failed_while_monitored(
+    return _has_tried_enough(survey, release, place) or _failed_while_monitored(
         survey, release, place
     )
-    is_excused = fails and may_still_crash(survey, release, place.service)
-    return is_over(place, survey.now) if is_excused else fails
 
 
 def has_quit(survey: Survey, place: Place) -> bool:

@@ -29,7 +29,6 @@ from controlplane.state.commands import (
     RollBack,
     UndoRelease,
 )
-from controlplane.state.failed_starts import has_failed_to_start
 from controlplane.state.former_revisions import last_done
 from controlplane.state.new_revisions import Origin
 from controlplane.state.own_commands import EndTrial
@@ -274,11 +273,9 @@ def _way_back(state: State, now: Release, command: RollBack) -> _WayBack | None:
     if good is None or good.spec == now.spec or changed_work.is_all_of(state, good):
         return None
     spec, who = with_later_counts(state, good, now, command.service), ""
-    is_start = has_failed_to_start(state, good, now, spec, command.service)
-    spec = counts.taken_from(good.spec, spec, [command.service]) if is_start else spec
     but = "" if spec == good.spec else ", with the replicas that were asked for since"
     spec = removed_work.left_off(state, good, now, spec)
-    if command.service and not is_start:
+    if command.service:
         part = without_failed(state, good, now, spec, command.service)
         is_enough = not diffs.same(part, spec) and not heirs_in(state, part, now.spec, spec)
         is_enough = is_enough and not swapped_volumes.moves_staying(part, now.spec, spec)
