@@ -51,6 +51,14 @@ class Progress(NamedTuple):
     """The backend, the server and a unique name of each whole request without response headers."""
 
 
+class Answering(NamedTuple):
+    """The departing tasks that answer HTTP requests."""
+
+    tasks: frozenset[TaskId] = frozenset()
+    upgraded: frozenset[TaskId] = frozenset()
+    """Those of them that are known to have only upgraded connections, such as WebSockets."""
+
+
 class Proxy(Protocol):
     """Applies the layout that it is given, and keeps running when the agent ends."""
 
@@ -95,7 +103,7 @@ class Proxy(Protocol):
         ...
 
     @property
-    def answering(self) -> frozenset[TaskId]:
+    def answering(self) -> Answering:
         """The tasks in the last result of `busy` that answer HTTP requests."""
         ...
 

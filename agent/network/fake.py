@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Collection, Iterable, Mapping
 
-from agent.network.base import Progress, ProxyFailure, RejectedCertificate
+from agent.network.base import Answering, Progress, ProxyFailure, RejectedCertificate
 from agent.network.layout import Layout, Place
 from agent.network.route_table import Table
 from orb.ids import Millis, TaskId
@@ -20,7 +20,7 @@ class FakeProxy:
         self.taken: dict[Place, str] = {}
         self.under_way: dict[TaskId, int] = {}
         self.can_hold = True
-        self.answering = frozenset[TaskId]()
+        self.answering = Answering()
         self.failure = ""
         """If set, calls fail with this message."""
         self.why_down = ""

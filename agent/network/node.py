@@ -373,14 +373,14 @@ class NodeNetwork:
 
     def _say(self, version: int) -> None:
         settled = self._departures.settled if self._has_looked else version - 1
+        proxy, busy = self._parts.proxy, self._departures.tasks
         seen = Seen(
             version=version,
             settled=min(version, settled),
-            troubles=(*problems.of_proxy(self._parts.proxy), *self._found)[:TROUBLES_MAX],
-            busy=self._departures.tasks,
-            requests=tuple(
-                filter(self._parts.proxy.answering.__contains__, self._departures.tasks)
-            ),
+            troubles=(*problems.of_proxy(proxy), *self._found)[:TROUBLES_MAX],
+            busy=busy,
+            requests=tuple(task for task in busy if task in proxy.answering.tasks),
+            upgraded=tuple(task for task in busy if task in proxy.answering.upgraded),
         )
         if seen != self._seen:
             self._seen = seen

@@ -29,8 +29,8 @@ REQUESTS_MS_MAX: Final = Millis(600_000)
 already serves. Connections of other protocols may never end: they get only the grace period, as do
 requests while another task waits for the room, or a dependency for its own stop."""
 ALONE_MS_MAX: Final = Millis(2_000)
-"""How long connections of other protocols may last if no other task of the service takes new ones.
-Those of a pool do not end by themselves, and all other clients would wait for them too."""
+"""How long WebSockets and connections of other protocols may last if no other task of the service
+takes new ones. They do not end by themselves, and all other clients would wait for them too."""
 CHANGES_MAX: Final = 1_000
 """Versions whose time is remembered; a proxy that is further behind is late since the oldest."""
 
@@ -185,7 +185,7 @@ class Handover:
     def _limit(self, task: Task, held: TaskId, settled: _Settled, now: Millis) -> Millis:
         """How long requests of the task may delay the stop of *held*: itself, or its sidecar."""
         leaving = self.leaving[held]
-        if task.id not in settled.requests and not self._is_served(task.replica.owner):
+        if task.id not in settled.finite and not self._is_served(task.replica.owner):
             return min(leaving.grace_ms, ALONE_MS_MAX)
         is_own = task.id == held  # a sidecar may serve nothing, and must not delay its release long
         may_last = is_own and task.id in settled.requests and _is_replaced(self._state, task)
@@ -316,6 +316,10 @@ class _Settled:
     def __init__(self, said: list[Seen]) -> None:
         self._busy = frozenset(task for seen in said for task in seen.busy)
         self.requests = frozenset(task for seen in said for task in seen.requests)
+        self.finite = frozenset(
+            task for seen in said for task in {*seen.requests}.difference(seen.upgraded)
+        )
+        """The tasks with requests other than upgraded connections."""
         coarse = (seen.settled for seen in said if not seen.busy)
         self._settled = min(coarse, default=None)
 

@@ -400,6 +400,33 @@ def test_other_clients_of_a_database_do_not_wait_until_its_connections_end() -> 
     assert scene.released(1) == [1]
 
 
+def with_websocket(scene: Scene, node: str) -> None:
+    one = (TaskId(1),)
+    said = Seen(version=scene.state.index, settled=100, busy=one, requests=one, upgraded=one)
+    scene.handover.heard(NodeName(node), said)
+
+
+def test_other_clients_of_the_only_replica_do_not_wait_for_a_websocket() -> None:
+    scene = Scene(a_scene(serving(1), serving(2, service="db")))
+    scene.connect("n1", "n2")
+    scene.stop(1)
+    download(scene)
+    with_websocket(scene, "n2")
+    assert scene.released() == []
+    assert scene.released(ALONE_MS_MAX) == [], "another proxy still has a request"
+    with_websocket(scene, "n1")
+    assert scene.released() == [1]
+
+
+def test_a_websocket_goes_on_when_the_next_version_serves() -> None:
+    scene = replaced()
+    download(scene)
+    with_websocket(scene, "n1")
+    assert scene.released() == []
+    assert scene.released(REQUESTS_MS_MAX - 1) == []
+    assert scene.released(1) == [1]
+
+
 def test_a_download_has_the_grace_period_if_nobody_takes_its_place_or_its_room_is_needed() -> None:
     scene = all_seeing()
     scene.stop(1)

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from agent.network.addresses import Holders, objection
-from agent.network.base import Progress, ProxyFailure
+from agent.network.base import Answering, Progress, ProxyFailure
 from agent.network.layout import Layout, Place
 from agent.network.proxy import config as texts
 from agent.network.proxy import open_requests
@@ -142,7 +142,7 @@ class Haproxy:
             return await self._workers.busy(await self._process.socket.processes())
 
     @property
-    def answering(self) -> frozenset[TaskId]:
+    def answering(self) -> Answering:
         """The tasks in the last result of `busy` that answer HTTP requests."""
         return self._workers.answering
 

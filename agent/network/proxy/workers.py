@@ -8,13 +8,14 @@ import asyncio
 from collections.abc import Collection, Mapping
 from typing import Final
 
-from agent.network.base import ProxyFailure
+from agent.network.base import Answering, ProxyFailure
 from agent.network.layout import TCP_END, Layout, task_of
 from agent.network.proxy import changes
 from agent.network.proxy.busy_servers import Key, read_rows
 from agent.network.proxy.changes import Worker
 from agent.network.proxy.process import HaproxyProcess
 from agent.network.proxy.socket import Processes
+from agent.network.proxy.tunnels import only_tunnels
 from orb.clock import Clock
 from orb.ids import TaskId
 from orb.logs import Logger
@@ -46,7 +47,7 @@ class Workers:
         """Since when servers have been departing."""
         self._unchecked = frozenset[tuple[str, str]]()
         """Departing servers whose health checks have ended."""
-        self.answering = frozenset[TaskId]()
+        self.answering = Answering()
         """The departing tasks that answer HTTP requests, as of the last call of `busy`."""
 
     def clear(self) -> None:
@@ -107,6 +108,7 @@ class Workers:
         self.keep(processes)
         found: dict[TaskId, int] = {}
         answering: set[TaskId] = set()
+        plain: set[TaskId] = set()
         for pid in processes.all_workers:
             if pid in processes.former and pid not in self.known and self._layout is not None:
                 # It refuses to drain servers, so its own state does not show which ones leave.
@@ -114,11 +116,16 @@ class Workers:
             leaving = (await self._worker(pid)).leaving
             names = [*dict.fromkeys(name for name, _ in leaving)]
             sessions = await self._process.socket.sessions(pid, names)
-            for key in leaving:
-                if count := sessions.get(key, 0):
-                    found[task_of(key[1])] = found.get(task_of(key[1]), 0) + count
-                    answering |= set() if key[0].endswith(TCP_END) else {task_of(key[1])}
-        self.answering = frozenset(answering)
+            used = [key for key in leaving if sessions.get(key)]
+            for key in used:
+                found[task_of(key[1])] = found.get(task_of(key[1]), 0) + sessions[key]
+            http = {key for key in used if not key[0].endswith(TCP_END)}
+            # The list of streams is long, and only clients without another server gain from it.
+            last = [key for key in http if not self._has_servers(key[0])]
+            tunnels = await only_tunnels(self._process.socket, pid, last)
+            answering.update(task_of(server) for _, server in http)
+            plain.update(task_of(server) for _, server in http - tunnels)
+        self.answering = Answering(frozenset(answering), frozenset(answering - plain))
         await self._delete_idle(processes, found)
         return found
 
@@ -149,6 +156,10 @@ class Workers:
                 return False
         self.known[pid] = changes.after(worker, layout, spares_gone=spares_gone)
         return True
+
+    def _has_servers(self, backend: str) -> bool:
+        known = self._layout and self._layout.backends.get(backend)
+        return bool(known and known.servers)
 
     async def _worker(self, pid: int) -> Worker:
         known = self.known.get(pid)

@@ -161,14 +161,14 @@ def test_requests_under_way_are_known_also_after_haproxy_did_not_answer(
         )
         await reader.readuntil(b"\r\n\r\n")
         await bench.proxy.put(bench.layout(2))
-        assert (await bench.proxy.busy(), bench.proxy.answering) == ({1: 1}, {1})
+        assert (await bench.proxy.busy(), bench.proxy.answering.tasks) == ({1: 1}, {1})
         for name in ("processes", "sessions"):
             with monkeypatch.context() as patch:
                 patch.setattr(MasterSocket, name, silent)
                 await bench.proxy._look_again()
                 with pytest.raises(ProxyFailure):
                     await bench.proxy.busy()
-            assert bench.proxy.answering == {1}
+            assert bench.proxy.answering.tasks == {1}
             assert await bench.proxy.busy() == {1: 1}
         writer.close()
 

@@ -7,13 +7,14 @@ from pathlib import Path
 
 import pytest
 
+from agent.network.base import ProxyFailure
 from agent.network.layout import Machine, layout_of
 from agent.network.parts import pool_word
 from orb.routes import Listen
 from tests.agent.network.builders import a_route, a_table, a_target
 from tests.agent.network.proxy_bench import HERE, Bench, needs_haproxy, start_server, with_bench
 from tests.agent.network.test_haproxy_late import answer, with_another
-from tests.cluster.harness import free_port
+from tests.cluster.harness import free_port, patiently
 
 pytestmark = [pytest.mark.slow, needs_haproxy]
 
@@ -150,5 +151,67 @@ def test_a_websocket_uses_http1_on_a_connection_from_before_a_reload(tmp_path: P
                 assert await answer(kept, request.format("Accept: */*").encode()) == (204, "")
                 await bench.proxy.put(with_another(route, machine))
                 assert await answer(kept, websocket) == (403, "")  # only HTTP/1.1 answers so
+
+    with_bench(tmp_path, story)
+
+
+OPEN_REQUESTS = {
+    "long poll": ("GET", "Accept: */*", b""),
+    "download": ("GET", "Accept: */*", b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\npart"),
+    "download without a length": ("GET", "Accept: */*", b"HTTP/1.0 200 OK\r\n\r\npart"),
+    "upload": ("POST", "Content-Length: 9", b""),
+    "upload that may continue": ("POST", "Content-Length: 9", b"HTTP/1.1 100 Continue\r\n\r\n"),
+    "WebSocket without an answer": ("GET", f"Connection: Upgrade\r\n{WEBSOCKET}", b""),
+}
+
+
+@pytest.mark.parametrize("kind", OPEN_REQUESTS)
+@pytest.mark.parametrize("reloads", [False, True])
+def test_the_last_task_counts_as_upgraded_once_only_websockets_are_open(
+    tmp_path: Path, kind: str, *, reloads: bool
+) -> None:
+    method, headers, reply = OPEN_REQUESTS[kind]
+    arrived, may_end = asyncio.Event(), asyncio.Event()
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with suppress(asyncio.IncompleteReadError, ConnectionError):
+            if b"/chat" in await reader.readuntil(b"\r\n\r\n"):
+                writer.write(ACCEPTED)
+                await reader.read()
+            else:
+                writer.write(reply)
+                arrived.set()
+                await may_end.wait()
+
+    async def story(bench: Bench) -> None:
+        bench = replace(bench, target=free_port())
+        proxy = bench.proxy
+
+        async def has(count: int) -> bool:
+            with suppress(ProxyFailure):  # a former worker ends with its last request
+                return await proxy.busy() == {1: count}
+            return False
+
+        with closing(await start_server(serve, HERE, bench.target)):
+            await proxy.put(bench.layout(1))
+            answers, chat = await asyncio.open_connection(HERE, bench.port)
+            upgrade = f"Host: x\r\nConnection: Upgrade\r\n{WEBSOCKET}"
+            chat.write(f"GET /chat HTTP/1.1\r\n{upgrade}\r\n\r\n".encode())
+            assert b" 101 " in await answers.readline()
+            if reloads:
+                await proxy.put(bench.layout(1, others=1))
+            _, other = await asyncio.open_connection(HERE, bench.port)
+            other.write(f"{method} / HTTP/1.1\r\nHost: x\r\n{headers}\r\n\r\n".encode())
+            with closing(chat), closing(other):
+                await arrived.wait()
+                await proxy.put(bench.layout())
+                await patiently(lambda: has(2), 20, pause=0.02)
+                assert proxy.answering == ({1}, set())
+                may_end.set()
+                await patiently(lambda: has(1), 20, pause=0.02)
+                assert proxy.answering == ({1}, {1})
+                await proxy.put(bench.layout(2))
+                await patiently(lambda: has(1), 20, pause=0.02)
+                assert proxy.answering == ({1}, set())
 
     with_bench(tmp_path, story)

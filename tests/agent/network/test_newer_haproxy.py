@@ -8,6 +8,7 @@ from agent.network.proxy.busy_servers import Row, read_rows
 from agent.network.proxy.changes import Known
 from agent.network.proxy.open_requests import read_attempts, read_waiting
 from agent.network.proxy.socket import Processes, read_processes, read_servers, read_sessions
+from agent.network.proxy.tunnels import read_streams
 
 WEB = "default.shop.web.80"
 
@@ -50,3 +51,8 @@ def test_only_its_whole_requests_without_an_answer_wait() -> None:
         (WEB, "t2", "158/0x7f797f14d000/0x1"),
         (WEB, "t4", "158/0x7f06ec9bc000/0x1"),
     ]
+
+
+def test_none_of_its_requests_is_taken_for_a_tunnel() -> None:
+    servers = ("t1", "t2", "t1", "t1", "t2", "t4", "t3")
+    assert list(read_streams(answer_to("show sess"))) == [((WEB, one), False) for one in servers]

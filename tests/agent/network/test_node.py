@@ -4,7 +4,7 @@ import socket
 from collections.abc import Awaitable, Callable
 from unittest.mock import AsyncMock
 
-from agent.network.base import IdleKernel, ProxyFailure, RejectedCertificate
+from agent.network.base import Answering, IdleKernel, ProxyFailure, RejectedCertificate
 from agent.network.datagrams import Datagrams
 from agent.network.fake import FakeCertificates, FakeProxy, FakeServices
 from agent.network.layout import Layout, Place
@@ -167,6 +167,20 @@ def test_who_was_taken_out_and_is_busy_is_told_until_it_has_settled() -> None:
         bench.proxy.under_way = {}
         await asyncio.sleep(1.1)
         assert bench.network.news() == Seen(version=8, settled=8)
+
+    with_bench(story)
+
+
+def test_the_leader_hears_which_departing_tasks_have_only_websockets() -> None:
+    async def story(bench: Bench) -> None:
+        one, two, three = map(TaskId, (1, 2, 3))
+        await bench.take(7, 1, 2, 3)
+        bench.proxy.under_way = {one: 1, two: 1, three: 1}
+        bench.proxy.answering = Answering(frozenset({one, two}), upgraded=frozenset({two}))
+        await bench.take(8)
+        assert bench.network.news() == Seen(
+            version=8, settled=7, busy=(one, two, three), requests=(one, two), upgraded=(two,)
+        )
 
     with_bench(story)
 
