@@ -9,6 +9,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import click
 
+from cli.scope import TYPED
+from cli.screen import note
 from orb.combined_specs import limited, needed_by
 from orb.errors import InvalidInput
 from orb.file_permissions import reachable
@@ -22,6 +24,7 @@ if TYPE_CHECKING:
 _MANIFEST: Final = re.compile(
     rb'(^|^\s*"|[{,]\s*")(services|application|include)"? *:', re.MULTILINE
 )
+_FILE_OPTION: Final = re.compile(r"--file(=|$)|-[dmy]*f")
 _START_BYTES: Final = 65_536
 """How much of a file tells whether it is a manifest."""
 
@@ -42,7 +45,29 @@ def read_arguments(words: Sequence[str], files: tuple[Path, ...]) -> Arguments:
     for word in services:
         if "/" in word or word.endswith((".yaml", ".yml", ".json", ".plan")):
             raise InvalidInput(f"there is no file {word}", remedy="check the name with `ls`")
-    return Arguments((*files, *map(Path, found)), services)
+    return Arguments(_in_order(found, files), services)
+
+
+def _in_order(words: Sequence[str], files: tuple[Path, ...]) -> tuple[Path, ...]:
+    """The order of the merge. Arguments override the files of -f, as in the first release. But a
+    project's own manifest that was typed before all of these is their base."""
+    from orb.manifest.files import NAMES
+
+    context = click.get_current_context(silent=True)
+    typed: Sequence[str] = context.meta.get(TYPED, ()) if context and files else ()
+    options = [at for at, word in enumerate(typed) if _FILE_OPTION.match(word)]
+    places = {word: at for at, word in enumerate(typed)}
+    early = [word for word in words if options and places.get(word, len(typed)) < options[-1]]
+    is_base = bool(early) and (Path(words[0]).name in NAMES or Path(words[0]).is_dir())
+    if is_base and all(places[word] < options[0] for word in early):
+        late = (word for word in words if word not in early)
+        return (*map(Path, early), *files, *map(Path, late))
+    if early:
+        note(
+            f"warning: {early[0]} overrides {files[-1]}, although it was named first\n"
+            "  To choose the order, name every file with -f."
+        )
+    return (*files, *map(Path, words))
 
 
 def plan_file_in(arguments: Arguments, beside: tuple[str, ...]) -> Path | None:

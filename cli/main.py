@@ -36,7 +36,7 @@ from cli.registry import registry
 from cli.rename import rename
 from cli.rollout import rollout
 from cli.safe_output import harmless_output
-from cli.scope import ENVIRONMENT, Scope, context_option
+from cli.scope import ENVIRONMENT, TYPED, Scope, context_option
 from cli.server import server
 from cli.status import status
 from cli.suggestions import as_typed, in_scope, suggest_variables
@@ -56,8 +56,6 @@ EXIT_CODES: Final[Mapping[type[OrbError], int]] = {
 }
 """The exit code of an error, by its class or a base class; all others exit with 1."""
 
-_TYPED: Final = "orb.typed"
-"""The key of the whole command line in the data of a command."""
 _NO_TEXT: Final = "a word of the command or a path is not UTF-8 text, and only that can be sent"
 
 
@@ -107,7 +105,7 @@ class CommandGroup(click.Group):
         typed = tuple(args)  # click consumes them
         with _shown_errors(), self._naming_alternatives(typed):
             made = super().make_context(info_name, args, parent, **extra)
-        made.meta[_TYPED] = typed
+        made.meta[TYPED] = typed
         return made
 
     @contextlib.contextmanager
@@ -142,13 +140,13 @@ class CommandGroup(click.Group):
         if words is not None:
             return super().resolve_command(ctx, [*words, *args[1:]])
         if (instead := INSTEAD.get(args[0])) is not None and not ctx.resilient_parsing:
-            remedy = _repeated(instead, ctx.meta[_TYPED])
+            remedy = _repeated(instead, ctx.meta[TYPED])
             raise InvalidInput(f"there is no command `orbctl {args[0]}`", remedy=remedy)
         return super().resolve_command(ctx, args)
 
     def invoke(self, ctx: click.Context) -> object:
         """Run the command."""
-        with recording_apply(ctx), _shown_errors(), self._naming_alternatives(ctx.meta[_TYPED]):
+        with recording_apply(ctx), _shown_errors(), self._naming_alternatives(ctx.meta[TYPED]):
             try:
                 return super().invoke(ctx)
             except click.Abort as error:  # a question raises it for both Ctrl-C and Ctrl-D

@@ -52,6 +52,8 @@ class EnvironmentName(click.ParamType[str]):
             return self.fail(str(error), param, ctx)
 
 
+TYPED: Final = "orb.typed"
+"""The key of the whole command line in the data of a command."""
 ENVIRONMENT: Final = EnvironmentName()
 
 SCOPE_OF_COMMAND: Final = "orb.scope"

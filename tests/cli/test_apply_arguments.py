@@ -513,3 +513,23 @@ def test_a_change_of_one_service_says_that_it_resumes_another(orbctl, cluster, w
     ]
     said = orbctl(*words, "-d").stderr
     assert ("resumes the paused release 3 of shop, and rolls out" in said) == (held == "api"), said
+
+
+@pytest.mark.parametrize(
+    ("line", "image", "warns"),
+    [
+        ("compose.yaml -f live.yaml -d", "web:live", False),
+        (". --file=live.yaml -d", "web:live", False),
+        ("./compose.yaml -df live.yaml", "web:live", False),
+        ("-f compose.yaml live.yaml -d", "web:live", False),
+        ("-f live.yaml compose.yaml -d", "web:2", False),
+        ("live.yaml -f compose.yaml -d", "web:live", True),
+        ("-f live.yaml compose.yaml -f live.yaml -d", "web:2", True),
+    ],
+)
+def test_a_manifest_before_an_override_does_not_win_silently(
+    orbctl: Orbctl, cluster: FakeCluster, line: str, image: str, *, warns: bool
+) -> None:
+    Path("live.yaml").write_text("services: {web: {image: 'web:live'}}")
+    result = orbctl("apply", *line.split())
+    assert (applied(cluster)["web"], "was named first" in result.stderr) == (image, warns)
