@@ -5,7 +5,8 @@ from typing import Final
 
 _SECRET_NAME: Final = re.compile(
     r"pass(w(or)?d|phrase)|pgpass|masterauth|secret|credential|erlang_cookie"
-    r"|(^|[_.-])(pass|pwd|pw|token|jwt|auth|(api|private|access)?_?key|salt)([_.-]|$)"
+    r"|(^|[_.-])(pass|pwd|pw|token|jwt|auth|(api|private|access|master)?_?key|salt)\d*([_.-]|$)"
+    r"|(^|[_.-])(api|private|access|auth)_?(key|token)s$|^tokens$"
     r"|(db|smtp|mail|admin|root|user)pass$|auth(token|key)$",
     re.IGNORECASE,
 )
@@ -88,7 +89,8 @@ _WORDS: Final = frozenset(word for words, _ in _BEFORE_PASSWORDS for word in wor
 def hidden(name: str, value: str) -> str:
     """The value of a variable for display: `***` if it may be a password."""
     parted = _INNER_WORD.sub("_", name)  # apiToken becomes api_Token
-    return "***" if _SECRET_NAME.search(parted) else discreet(value)
+    is_secret = _SECRET_NAME.search(parted) or "PRIVATE KEY" in value
+    return "***" if is_secret else discreet(value)
 
 
 def discreet(text: str) -> str:

@@ -90,8 +90,9 @@ class Assembly:
             filled = self._interpolated(document, origin)
             if is_short(filled):
                 filled = expand(filled, self.name, self.problems)
-            filled = self._with_included(filled, origin)
-            filled = self._with_extended(filled, root, origin)
+            own = replace(origin, chain=(*origin.chain[:-1], Path(document.place.file).absolute()))
+            filled = self._with_included(filled, own)
+            filled = self._with_extended(filled, root, own)
             root = filled if root is None else merge(root, filled, (), self.problems)
         return root if isinstance(root, MapNode) else None
 

@@ -23,8 +23,8 @@ _FILES: Final = {
     "`orb.override.yaml` and `orb.prod.yaml` for `orb.yaml`",
     "Variables": "`.env` next to the manifest. Without `-f`, `.env` in the current folder "
     "overrides it. The files of `--env-file`, else those in COMPOSE_ENV_FILES, replace both. With "
-    "`-e prod`, `.env.prod` overrides them. Variables of the shell override all files. "
-    "COMPOSE_DISABLE_ENV_FILE=1 skips `.env`",
+    "`-e prod`, `.env.prod` overrides them, unless you name it. Variables of the shell override "
+    "all files. COMPOSE_DISABLE_ENV_FILE=1 skips `.env`",
     "Name of the app": "`-p`; else COMPOSE_PROJECT_NAME; else `name`; else the name of the folder. "
     "A `name` that its variables leave empty is an error",
     "Profiles": "`--profile`; else COMPOSE_PROFILES",

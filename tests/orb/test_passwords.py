@@ -187,3 +187,9 @@ def test_a_changed_label_does_not_show_a_password(line: str, expected: str | Non
 )
 def test_so_named_variables_are_hidden(name: str) -> None:
     assert (hidden(name, "x"), hidden("BYPASS", "x")) == ("***", "x")
+
+
+def test_several_keys_and_private_keys_under_any_name_are_hidden() -> None:
+    names = ("API_KEYS", "TOKENS", "MASTERKEY", "DB_PASS1", "MAX_TOKENS", "SORT_KEYS")
+    assert [hidden(name, "x") for name in names] == [*["***"] * 4, "x", "x"]
+    assert hidden("APP_PEM", "-----BEGIN EC PRIVATE KEY-----\nMHcC") == "***"
