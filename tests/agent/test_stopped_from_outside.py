@@ -47,6 +47,8 @@ def test_the_events_show_whether_a_container_ended_by_itself(
         ("kill 1", "", True),  # SIGHUP: it reads its settings again
         ("kill 10", "SIGTERM", True),  # SIGUSR1: it begins a new log file
         ("kill 23", "", True),  # SIGURG: the engine has missed its end
+        ("kill 21", "", True),  # SIGTTIN: it starts another worker
+        ("kill 18", "", True),  # SIGCONT
         ("kill 10", "SIGUSR1", False),
         ("kill 28", "WINCH", False),
         ("kill 28", "winch", False),
@@ -92,6 +94,41 @@ class BusyEngine(EngineWithEvents):
     ) -> tuple[asyncio.StreamReader, EngineWithEvents]:
         self.own = events("die") if float(query["until"]) >= 905 else ""
         return await super().open(method, path, query, body)
+
+
+class EngineWithTimes(EngineWithEvents):
+    """The container has got the signal of *own* in second 100, and has died after that."""
+
+    async def open(
+        self, method: str, path: str, query: Mapping[str, str], body: object
+    ) -> tuple[asyncio.StreamReader, EngineWithEvents]:
+        told = events(self.own, "die") if int(query["since"]) <= 100 else events("die")
+        return await EngineWithEvents(told, told).open(method, path, query, body)
+
+
+@pytest.mark.parametrize(
+    ("sent", "stop_signal", "end_s", "is_stopped"),
+    [
+        ("kill 3", "", 200, False),
+        ("kill 3", "", 101, True),
+        ("kill 3", "SIGQUIT", 200, True),
+        ("kill 15", "", 200, True),
+    ],
+)
+def test_a_job_that_goes_on_after_printing_its_threads_was_not_stopped(
+    sent: str, stop_signal: str, end_s: int, *, is_stopped: bool
+) -> None:
+    ended = Running(
+        task=TaskId(1),
+        container_id="c",
+        started=True,
+        running=False,
+        exit_code=0,
+        started_at=Millis(1_000),
+        finished_at=Millis(end_s * 1_000),
+    )
+    engine = cast("Engine", EngineWithTimes(sent, ""))
+    assert asyncio.run(with_cause(engine, ended, stop_signal)).stopped is is_stopped
 
 
 def test_an_end_that_the_engine_notes_late_is_no_stop() -> None:

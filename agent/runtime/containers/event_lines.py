@@ -15,9 +15,12 @@ SIGNAL: Final = "signal"
 UNKNOWN: Final = 0
 HARMLESS: Final = signal.SIGURG
 """A signal that programs ignore."""
-_NOTICES: Final = (signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2, signal.SIGWINCH)
-"""Signals that tell programs to read their settings or to begin a new log file. Some images name
-one of them as their stop signal."""
+_NOTICES: Final = (
+    *(signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2, signal.SIGWINCH),
+    *(signal.SIGTTIN, signal.SIGTTOU, signal.SIGTSTP, signal.SIGSTOP, signal.SIGCONT),
+)
+"""Signals that tell programs to read their settings, begin a new log file, change their number of
+workers, or pause. Some images name one of them as their stop signal."""
 _NUMBERS: Final = {str(number): number for number in range(signal.NSIG)}
 
 
@@ -27,6 +30,14 @@ def ended_alone(events: str, stop_signal: str = "") -> bool:
     notices = set() if _hides_signals(events) else {*_NOTICES, HARMLESS}
     sent = _signals_in(events)
     return has_died(events) and sent <= notices and number_of(stop_signal) not in sent
+
+
+def has_got_only_quit(events: str, stop_signal: str) -> bool:
+    """Whether SIGQUIT is the only signal that may have stopped a container. It makes Java print its
+    threads, but ends other programs."""
+    others = _signals_in(events) - {*_NOTICES, HARMLESS}
+    is_told = _hides_signals(events) or number_of(stop_signal) in _signals_in(events)
+    return others == {signal.SIGQUIT} and not is_told
 
 
 def has_run_out(events: str) -> bool:

@@ -30,6 +30,7 @@ from agent.runtime.containers.event_lines import (
     actions_in,
     ended_alone,
     has_died,
+    has_got_only_quit,
     has_run_out,
     was_forced,
 )
@@ -283,18 +284,22 @@ async def _is_stopped(engine: Engine, running: Running, end: int, stop_signal: s
     if began > end:  # the clock was set back, and the engine would refuse the question
         began = 0
     if running.exit_code == 0:
-        return await _was_stopped(engine, running, began, stop_signal)
+        told = await _events(engine, running, began, is_enough=has_died)
+        if not has_got_only_quit(told, stop_signal):
+            return await _was_stopped(engine, told, stop_signal)
     # Many programs end with another code when they are stopped. An earlier signal, such as one that
     # asks for a report, has not ended them.
-    began = max(began, end - running.stop_grace_ms // 1_000 - BEFORE_S)
-    return await _was_stopped(engine, running, began, stop_signal) or None
+    lately = max(began, end - running.stop_grace_ms // 1_000 - BEFORE_S)
+    told = await _events(engine, running, lately, is_enough=has_died)
+    if await _was_stopped(engine, told, stop_signal):
+        return True
+    return None if running.exit_code != 0 else False
 
 
-async def _was_stopped(engine: Engine, running: Running, since: int, stop_signal: str) -> bool:
-    """Whether something has stopped an ended container *since* then. If the event of its end is
+async def _was_stopped(engine: Engine, told: str, stop_signal: str) -> bool:
+    """Whether something has stopped an ended container, by its events. If the event of its end is
     missing, the engine was restarted, or has dropped it because of many others; then the container
     probably ended by itself."""
-    told = await _events(engine, running, since, is_enough=has_died)
     if has_died(told):
         return not ended_alone(told, stop_signal)
     soon = SystemClock().now() // 1_000 + 1  # includes all events up to now
