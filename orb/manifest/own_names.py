@@ -4,6 +4,7 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
+from orb.container import Hook
 from orb.manifest.context import Context
 from orb.manifest.diagnostics import excerpt
 from orb.spec import ContainerSpec, ServiceSpec
@@ -23,7 +24,7 @@ _ADDRESS: Final = re.compile(r"(?:://(?:[^\s/]*@)?+|(?<![\w./-]))([\w.-]++)(?!:/
 
 
 def warn_of_own_names(services: Sequence[ServiceSpec], context: Context) -> None:
-    """Warn of health checks that call such a name, and of programs that listen at one."""
+    """Warn of health checks and hooks that call such a name, and of programs that listen at one."""
     for service in services:
         names = _names(service) - _in_hosts_file(service.task.container)
         for name in sorted(names & _checked(service)):
@@ -33,7 +34,16 @@ def warn_of_own_names(services: Sequence[ServiceSpec], context: Context) -> None
                 "reach another container, or none after a crash",
                 "Call `localhost`.",
             )
-        for name in sorted(names & _listened(service.task.container)):
+        container = service.task.container
+        for key, hooks in (("post_start", container.post_start), ("pre_stop", container.pre_stop)):
+            for name in sorted(names & {name for hook in hooks for name in _called(hook)}):
+                context.problems.warn(
+                    context.place(("services", service.name, key)),
+                    f"`{key}` calls {excerpt(name)}, which leads to the service: it reaches "
+                    "another container, or none",
+                    "To reach its own container, call `localhost`.",
+                )
+        for name in sorted(names & _listened(container)):
             context.problems.warn(
                 context.place(("services", service.name)),
                 f"{service.name} seems to listen at {excerpt(name)}, which is the address of the "
@@ -54,8 +64,16 @@ def _names(service: ServiceSpec) -> set[str]:
 
 
 def _checked(service: ServiceSpec) -> set[str]:
-    test = " ".join(service.task.healthcheck.test) if service.task.healthcheck else ""
-    return {found[1] or found[2] for found in _HOST.finditer(test.lower())}
+    return _hosts_in(service.task.healthcheck.test if service.task.healthcheck else ())
+
+
+def _called(hook: Hook) -> set[str]:
+    named = (value for key, value in hook.environment.items() if key.upper().endswith("HOST"))
+    return _hosts_in((*hook.command, *hook.environment.values())) | set(map(str.lower, named))
+
+
+def _hosts_in(words: Sequence[str]) -> set[str]:
+    return {found[1] or found[2] for found in _HOST.finditer(" ".join(words).lower())}
 
 
 def _listened(container: ContainerSpec) -> set[str]:

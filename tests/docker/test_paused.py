@@ -146,3 +146,17 @@ def test_a_command_in_a_paused_container_says_how_to_continue_it(
             await runtime.execute(TASK, ["true"], tty=False, stdin=False)
 
     on(cluster, steps)
+
+
+def test_a_paused_container_runs_its_commands_before_the_stop(
+    engine: docker.DockerClient, cluster: str
+) -> None:
+    task = assignment(pre_stop=(Hook(command=("sh", "-c", "echo saved >/proc/1/fd/1")),))
+
+    async def steps(runtime: DockerRuntime) -> None:
+        container = (await runtime.start(task)).container_id
+        engine.api.pause(container)
+        await runtime.stop(TASK, "SIGKILL", LONG)
+        assert engine.api.logs(container).splitlines()[-1:] == [b"saved"]
+
+    on(cluster, steps)

@@ -8,6 +8,7 @@ CHECK = (
     "the health check calls 'db', which leads to the service: it may reach another container, "
     "or none after a crash"
 )
+HOOK = "calls 'db', which leads to the service: it reaches another container, or none"
 LISTEN = "db seems to listen at 'db', which is the address of the service and not of its container"
 
 
@@ -24,6 +25,9 @@ def warnings(folder, **services):
         ("healthcheck: {test: 'curl db:8080'}", CHECK),
         ("healthcheck: {test: [CMD, redis-cli, -h, db, ping]}", CHECK),
         ("healthcheck: {test: 'psql postgres://me:word@db/shop'}", CHECK),
+        ("pre_stop: [{command: 'curl http://db:8000/drain'}]", f"`pre_stop` {HOOK}"),
+        ("pre_stop: [{command: pg_dump, environment: {PGHOST: db}}]", f"`pre_stop` {HOOK}"),
+        ("post_start: [{command: a}, {command: [redis-cli, -h, db]}]", f"`post_start` {HOOK}"),
         ("command: run --quiet --bind db", LISTEN),
         ("command: 'run --listen-peer-urls=http://db:2380'", LISTEN),
         ("environment: {KAFKA_LISTENERS: 'A://:1,B://db:9092'}", LISTEN),
@@ -45,6 +49,7 @@ def test_the_name_is_warned_of_unless_it_is_the_host_name(tmp_path, text, messag
         "environment: {KAFKA_ADVERTISED_LISTENERS: 'A://db:1', KAFKA_LISTENERS: 'DB://:1'}",
         "environment: {LDAP_BIND_USER: db}",
         "command: run --join db",
+        "pre_stop: [{command: 'pg_dump -h localhost db', environment: {PGUSER: db}}]",
         "command: run re--bind db",
         "environment: {LDAP_BIND: 'ldap://me:db@directory'}",
         "command: run --bind db, hostname: db.example.com",

@@ -222,6 +222,7 @@ async def stop(
     sent = sent or SentSignal(None, TaskId(0))
     is_told = await _has_got(engine, found["Id"], sent, grace_ms)
     if not is_told:
+        await _unpause_for_hooks(engine, found)
         why = await before_stop(engine, found["Id"], found["Labels"], grace_ms / 1_000)
         sent.note_hook_failure(why)
     deadline = loop.time() + grace_ms / 1_000
@@ -240,6 +241,14 @@ async def stop(
     await send(engine, found["Id"], KILL)
     with contextlib.suppress(docker.errors.NotFound):
         await engine.end(api.wait, found["Id"])
+
+
+async def _unpause_for_hooks(engine: Engine, found: Mapping[str, Any]) -> None:
+    """No command runs in a paused container, and the signal ends the pause anyway."""
+    if found.get("State") == "paused" and (found["Labels"].get(LABEL_PRE_STOP) or "[]") != "[]":
+        api = await engine.connect()
+        with contextlib.suppress(RuntimeFailure, docker.errors.NotFound):  # the hook then fails
+            await engine.read(api.unpause, found["Id"])
 
 
 async def _has_got(engine: Engine, identity: str, sent: SentSignal, grace_ms: Millis) -> bool:
