@@ -14,7 +14,8 @@ from controlplane.state import externals
 from controlplane.state.commands import RollBack
 from controlplane.state.diffs import by_name
 from controlplane.state.last_tasks import ended_by_itself
-from controlplane.state.rollouts import after_rollback, is_down_with_new_secrets, last_good
+from controlplane.state.new_secrets import is_down_with_new_secrets
+from controlplane.state.rollouts import after_rollback, last_good
 from controlplane.state.tables import Release, Service, State, Task
 from controlplane.state.upgraded_databases import (
     KEEPS_UPGRADES_RULES,

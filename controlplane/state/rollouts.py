@@ -29,8 +29,8 @@ from controlplane.state.commands import (
     RollBack,
     UndoRelease,
 )
-from controlplane.state.former_revisions import last_done
 from controlplane.state.new_revisions import Origin
+from controlplane.state.new_secrets import is_down_with_new_secrets, may_leave_another_down
 from controlplane.state.own_commands import EndTrial
 from controlplane.state.releases import Blame
 from controlplane.state.restored import (
@@ -57,7 +57,7 @@ from controlplane.state.rollback_notes import (
 from controlplane.state.spared_databases import note_on_spared, runs_on, with_spared
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import Release, State
-from controlplane.state.undo_refusals import secrets_of, why_no_target
+from controlplane.state.undo_refusals import why_no_target
 from controlplane.state.upgraded_databases import with_upgraded
 from orb import trust
 from orb.cluster import REASON_CHARACTERS_MAX
@@ -69,9 +69,6 @@ from orb.spec import AppSpec
 NAMES_TRUST_RULES: Final = 3
 """Since these rules, a rollback says which access to nodes is no longer allowed."""
 
-RETURNS_TO_SECRETS_RULES: Final = 3
-"""Since these rules, a release that fails with new stored secrets, and has no way back, is paused
-if its service stops old tasks first: it returns to the former content. Before, it stayed down."""
 
 KNOWS_WAS_DONE_RULES: Final = 3
 """Since these rules, a release that was done is marked when it fails, so that its version can serve
@@ -211,7 +208,8 @@ def roll_back(state: State, stamp: Stamp, command: RollBack) -> Answer:
     else:
         why += note_on_stopped(state, way.good, way.spec)
         why += removed_work.note_of_rollback(state, way.good, way.spec)
-    status = ReleaseStatus.PAUSED if is_down else ReleaseStatus.FAILED
+    is_paused = is_down or (way is None and may_leave_another_down(state, now))
+    status = ReleaseStatus.PAUSED if is_paused else ReleaseStatus.FAILED
     if now.status is ReleaseStatus.DONE and state.rules >= KNOWS_WAS_DONE_RULES:
         now = replace(now, was_done=True)
     releases.set_status(state, stamp, now, status, why, blame)
@@ -236,17 +234,6 @@ def after_rollback(state: State, now: Release, command: RollBack) -> AppSpec:
     """The app that the rollback would leave."""
     way = _way_back(state, now, command)
     return now.spec if way is None else way.spec
-
-
-def is_down_with_new_secrets(state: State, now: Release, name: str) -> bool:
-    """Whether a release that was never done fails because of new stored secrets, which a rollback
-    keeps, and its failing service has stopped the former tasks."""
-    good = last_done(state, now.app, now.number)
-    service = state.services.get(ServiceKey(*now.app, name))
-    if good is None or service is None or state.rules < RETURNS_TO_SECRETS_RULES:
-        return False
-    is_new = now.status is ReleaseStatus.ROLLING and secrets_of(good) != secrets_of(now)
-    return is_new and service.stops_first
 
 
 class _WayBack(NamedTuple):

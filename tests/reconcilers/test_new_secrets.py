@@ -8,11 +8,11 @@ from controlplane.state.commands import ApplyApp, SetSecret, UndoRelease
 from controlplane.state.tables import Task
 from orb.contents import FileKind
 from orb.ids import AppKey
-from orb.lifecycle import ReleaseStatus
+from orb.lifecycle import ReleaseStatus, TaskState
 from orb.spec import FailureAction, ServiceSpec, UpdateConfig, UpdateOrder
 from orb.work import Report
 from tests.factories import a_grant, a_service_spec, an_app_with_files, with_files
-from tests.reconcilers.settling import Toy, failed
+from tests.reconcilers.settling import Toy, failed, runs_well
 
 
 def served(toy: Toy) -> list[int]:
@@ -46,6 +46,35 @@ def test_a_service_returns_to_the_secret_with_which_it_ran(order: UpdateOrder) -
     set_secret(toy, b"better")
     toy.run(120)
     assert (served(toy), toy.release()[1]) == ([3], ReleaseStatus.DONE)
+
+
+@pytest.mark.parametrize(
+    ("db_works", "result"),
+    [(False, ([1, 1], ReleaseStatus.PAUSED)), (True, ([1, 2], ReleaseStatus.FAILED))],
+)
+def test_a_database_returns_to_its_secret_if_another_service_fails_sooner(
+    *, db_works: bool, result: tuple[list[int], ReleaseStatus]
+) -> None:
+    def behaviour(task: Task) -> Report | None:
+        if task.revision == 1 or (db_works and task.replica.service == "db"):
+            return None
+        is_slow = task.replica.service == "db" and toy.now - task.created_at < 10_000
+        return replace(failed(task), state=TaskState.RUNNING) if is_slow else failed(task)
+
+    toy = Toy(behaviour=behaviour)
+    set_secret(toy, b"good")
+    web = replace(with_secret(UpdateOrder.START_FIRST), name="web")
+    app = an_app_with_files(with_secret(UpdateOrder.STOP_FIRST), web, external=("pass",))
+    toy.do(ApplyApp(environment="default", spec=app))
+    toy.run(60)
+    set_secret(toy, b"bad")
+    toy.run(120)
+    assert toy.release()[2].startswith("web/1 failed")
+    assert (served(toy), toy.release()[1]) == result
+    toy.behaviour = runs_well
+    set_secret(toy, b"better")
+    toy.run(120)
+    assert (served(toy), toy.release()[1]) == ([3, 3], ReleaseStatus.DONE)
 
 
 def test_a_service_returns_although_its_former_version_failed_to_start_once() -> None:
