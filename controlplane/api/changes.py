@@ -13,7 +13,11 @@ from controlplane.api.checks import (
     notes_on_same_project,
 )
 from controlplane.api.former_images import check_former_images
-from controlplane.api.former_secrets import still_restored, warnings_of_waiting_versions
+from controlplane.api.former_secrets import (
+    still_restored,
+    warnings_of_old_tasks,
+    warnings_of_waiting_versions,
+)
 from controlplane.api.given_up_data import given_up, warnings_of_return
 from controlplane.api.kept_settings import with_kept_settings
 from controlplane.api.label_effects import effects_of_labels
@@ -224,6 +228,7 @@ class Changes:
             return pb.SetSecretReply(changed=first.changed, changes=first.details)
         await checks.check_stored(look.state, environment, request.name, request.content)
         warnings = tuple(warnings_of_waiting_versions(look.state, environment, request.name))
+        warnings += tuple(warnings_of_old_tasks(look.state, environment, request.name))
         warnings += tuple(warnings_of_completed_work(look.state, command))
         warnings += tuple(warnings_of_other_names(look.state, command))
         if request.spare_work:

@@ -6,6 +6,7 @@ from controlplane.api.nodes import listed
 from controlplane.state import diffs, externals
 from controlplane.state.former_revisions import last_done
 from controlplane.state.new_revisions import needs_approval
+from controlplane.state.secrets import specs_to_return_to
 from controlplane.state.tables import Release, State
 from orb.ids import ServiceKey
 
@@ -30,6 +31,19 @@ def before_new_secrets(state: State, release: Release) -> Release | None:
         return None
     now = externals.as_stored(state, release.app.environment, good.spec)
     return good if diffs.same(now, release.spec) else None
+
+
+def warnings_of_old_tasks(state: State, environment: str, name: str) -> Iterator[str]:
+    """A line for each app whose unfinished release has dropped the secret: it gets no release."""
+    for key, app in state.apps.items():
+        spec = state.releases[key][app.release].spec
+        if key.environment != environment or externals.users(spec, name):
+            continue
+        if any(externals.users(one, name) for one in specs_to_return_to(state, key)):
+            yield (
+                f"warning: {key.app}: release {app.release} no longer uses {name}, but is not "
+                "done: replicas of an earlier release keep the former content"
+            )
 
 
 def warnings_of_waiting_versions(state: State, environment: str, name: str) -> Iterator[str]:

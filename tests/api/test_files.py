@@ -209,3 +209,25 @@ def test_a_new_secret_warns_that_its_approval_includes_a_waiting_version(
         assert not other.changes
 
     serve(tmp_path, story)
+
+
+@pytest.mark.parametrize("is_done", [True, False])
+def test_a_new_secret_warns_of_replicas_that_an_unfinished_release_leaves(tmp_path, is_done):
+    web = with_files(a_service_spec(), a_grant("pass", b"", kind=FileKind.SECRET))
+    versions = (an_app_with_files(web, external=("pass",)), an_app_with_files(a_service_spec()))
+
+    async def story(served: Serving) -> list[str]:
+        control, shop = served.control(), AppKey("default", "shop")
+        await control.SetSecret(pb.SetSecretRequest(name="pass", content=b"old"))
+        for number, spec in enumerate(versions, 1):
+            await control.Apply(pb.ApplyRequest(spec=to_message(spec, types_pb2.AppSpec)))
+            if number == 1 or is_done:
+                done = SetReleaseStatus(app=shop, number=number, status=ReleaseStatus.DONE)
+                await served.server._proposer.propose(done, author="leader")
+        return [*(await control.SetSecret(pb.SetSecretRequest(name="pass", content=b"x"))).changes]
+
+    warning = (
+        "warning: shop: release 2 no longer uses pass, but is not done: replicas of an earlier "
+        "release keep the former content"
+    )
+    assert serve(tmp_path, story) == ([] if is_done else [warning])
