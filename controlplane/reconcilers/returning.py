@@ -14,7 +14,7 @@ from controlplane.reconcilers.replica_tasks import (
 )
 from controlplane.reconcilers.reversed_joins import has_none_to_join
 from controlplane.reconcilers.single_sidecars import single_sidecar
-from controlplane.reconcilers.updated import has_data, keeps_new_version
+from controlplane.reconcilers.updated import has_data, keeps_new_version, updated_by
 from controlplane.state.diffs import by_name
 from controlplane.state.former_revisions import (
     PROVEN_FIRST_RULES,
@@ -23,6 +23,7 @@ from controlplane.state.former_revisions import (
     left_by_rollback,
 )
 from controlplane.state.last_tasks import ended_by_itself, has_succeeded, is_periodic, runs_once
+from controlplane.state.new_secrets import is_left_with_new_secrets
 from controlplane.state.shares import is_in_steps
 from controlplane.state.sidecars import is_forbidden_copy
 from controlplane.state.tables import ENDED_TASKS_PER_REPLICA_MAX, Service, State, Task
@@ -64,7 +65,8 @@ def returns_to(
         return not place.wanted or not place.service.stops_first
     last = gone[-1] if gone else None
     is_paused = status is ReleaseStatus.PAUSED
-    may_return = is_paused and not place.wanted and _has_just_failed(state, place)
+    is_stuck = is_paused or _never_worked_with_secrets(state, place)
+    may_return = is_stuck and not place.wanted and _has_just_failed(state, place)
     if last is not None and _was_not_replaced(state, last):
         crashes_again = ended_by_itself(last) and revision == left_by_rollback(state, place.service)
         was_good = last.served_since is not None and not crashes_again
@@ -74,6 +76,12 @@ def returns_to(
             return is_beside or not place.wanted or (is_paused and _only_waited_beside(place, last))
         return may_return and place.ended[-1] is not last  # they take turns until one can start
     return is_beside or may_return
+
+
+def _never_worked_with_secrets(state: State, place: Place) -> bool:
+    """One that has worked keeps the new content: the former one may have leaked."""
+    service = place.service
+    return is_left_with_new_secrets(state, service) and updated_by(service, place.ended) is None
 
 
 def _has_run_anew(place: Place) -> bool:

@@ -1,56 +1,46 @@
-"""Decides whether a release that fails with new stored secrets is paused. Pure.
+"""Decides when a service returns to the former content of stored secrets. Pure.
 
-A rollback keeps these secrets. Only in a paused release do stopped tasks return to the former ones.
+A rollback keeps the new content. But a service that has stopped its former tasks would stay down.
 """
 
 from typing import Final
 
 from controlplane.state import externals
+from controlplane.state.diffs import by_name
 from controlplane.state.former_revisions import last_done
 from controlplane.state.tables import Release, Service, State
 from controlplane.state.undo_refusals import secrets_of
-from orb.ids import ReplicaKey, ServiceKey
-from orb.lifecycle import ReleaseStatus, TaskState
+from orb.ids import ServiceKey
+from orb.lifecycle import ReleaseStatus
+from orb.spec import FailureAction
 
 RETURNS_TO_SECRETS_RULES: Final = 3
 """Since these rules, a release that fails with new stored secrets, and has no way back, is paused
-if a service stops its former tasks first."""
+if its service stops old tasks first: it returns to the former content. Before, it stayed down."""
 
 
 def is_down_with_new_secrets(state: State, now: Release, name: str) -> bool:
-    """Whether a release that was never done fails because of new stored secrets, and its failing
-    service has stopped the former tasks."""
-    good = _good_with_other_secrets(state, now)
-    service = state.services.get(ServiceKey(*now.app, name))
-    return good is not None and service is not None and service.stops_first
-
-
-def may_leave_another_down(state: State, now: Release) -> bool:
-    """Whether a service that stops first has not yet worked with the new stored secrets of a
-    release that was never done. Another one may fail sooner."""
-    if (good := _good_with_other_secrets(state, now)) is None:
-        return False
-    had = secrets_of(good)
-    new = {one.stored_name for one in now.spec.secrets if had.get(one.name) != one.digest}
-    users = {name for stored in new for name in externals.users(now.spec, stored, state.rules)}
-    services = (state.services.get(ServiceKey(*now.app, name)) for name in users)
-    return any(one and one.stops_first and not _has_worked(state, one) for one in services)
-
-
-def _good_with_other_secrets(state: State, now: Release) -> Release | None:
-    if state.rules < RETURNS_TO_SECRETS_RULES or now.status is not ReleaseStatus.ROLLING:
-        return None
+    """Whether a release that was never done fails because of new stored secrets, which a rollback
+    keeps, and its failing service has stopped the former tasks."""
     good = last_done(state, now.app, now.number)
-    return good if good is not None and secrets_of(good) != secrets_of(now) else None
+    service = state.services.get(ServiceKey(*now.app, name))
+    if good is None or service is None or state.rules < RETURNS_TO_SECRETS_RULES:
+        return False
+    is_new = now.status is ReleaseStatus.ROLLING and secrets_of(good) != secrets_of(now)
+    return is_new and service.stops_first
 
 
-def _has_worked(state: State, service: Service) -> bool:
-    """Whether each replica is ready or has finished in the newest version."""
-    keys = (one.key for one in state.replicas_in(service.key))
-    wanted = (key for key in keys if service.spec.is_global or key.number <= service.spec.replicas)
-    return all(_is_updated(state, key, service.revision) for key in wanted)
-
-
-def _is_updated(state: State, key: ReplicaKey, revision: int) -> bool:
-    tasks = (task for task in state.tasks_in(key) if task.revision == revision)
-    return any(task.ready or task.state is TaskState.STOPPED for task in tasks)
+def is_left_with_new_secrets(state: State, service: Service) -> bool:
+    """Whether the service stops first and has only got new stored secrets, in a release that has
+    failed before it was done. That was not paused if another service failed sooner."""
+    app = service.key.owner
+    now = state.releases[app][state.apps[app].release]
+    if now.status is not ReleaseStatus.FAILED or now.was_done or not service.stops_first:
+        return False
+    if service.spec.update.failure_action is FailureAction.CONTINUE:
+        return False
+    good = last_done(state, app, now.number)
+    old = by_name(good.spec).get(service.key.service) if good else None
+    if old is None or state.rules < RETURNS_TO_SECRETS_RULES or old.task.runs_as(service.spec.task):
+        return False
+    return externals.with_stored_of(now.spec, old).task.runs_as(service.spec.task)

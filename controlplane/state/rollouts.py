@@ -30,7 +30,7 @@ from controlplane.state.commands import (
     UndoRelease,
 )
 from controlplane.state.new_revisions import Origin
-from controlplane.state.new_secrets import is_down_with_new_secrets, may_leave_another_down
+from controlplane.state.new_secrets import is_down_with_new_secrets
 from controlplane.state.own_commands import EndTrial
 from controlplane.state.releases import Blame
 from controlplane.state.restored import (
@@ -208,8 +208,7 @@ def roll_back(state: State, stamp: Stamp, command: RollBack) -> Answer:
     else:
         why += note_on_stopped(state, way.good, way.spec)
         why += removed_work.note_of_rollback(state, way.good, way.spec)
-    is_paused = is_down or (way is None and may_leave_another_down(state, now))
-    status = ReleaseStatus.PAUSED if is_paused else ReleaseStatus.FAILED
+    status = ReleaseStatus.PAUSED if is_down else ReleaseStatus.FAILED
     if now.status is ReleaseStatus.DONE and state.rules >= KNOWS_WAS_DONE_RULES:
         now = replace(now, was_done=True)
     releases.set_status(state, stamp, now, status, why, blame)

@@ -48,20 +48,17 @@ def test_a_service_returns_to_the_secret_with_which_it_ran(order: UpdateOrder) -
     assert (served(toy), toy.release()[1]) == ([3], ReleaseStatus.DONE)
 
 
-@pytest.mark.parametrize(
-    ("db_works", "result"),
-    [(False, ([1, 1], ReleaseStatus.PAUSED)), (True, ([1, 2], ReleaseStatus.FAILED))],
-)
+@pytest.mark.parametrize(("db_works", "result"), [(False, [1, 1]), (True, [1, 2])])
 def test_a_database_returns_to_its_secret_if_another_service_fails_sooner(
-    *, db_works: bool, result: tuple[list[int], ReleaseStatus]
+    *, db_works: bool, result: list[int]
 ) -> None:
     def behaviour(task: Task) -> Report | None:
         if task.revision == 1 or (db_works and task.replica.service == "db"):
-            return None
+            return failed(task) if task.id in crashed else None
         is_slow = task.replica.service == "db" and toy.now - task.created_at < 10_000
         return replace(failed(task), state=TaskState.RUNNING) if is_slow else failed(task)
 
-    toy = Toy(behaviour=behaviour)
+    toy, crashed = Toy(behaviour=behaviour), set[int]()
     set_secret(toy, b"good")
     web = replace(with_secret(UpdateOrder.START_FIRST), name="web")
     app = an_app_with_files(with_secret(UpdateOrder.STOP_FIRST), web, external=("pass",))
@@ -69,8 +66,10 @@ def test_a_database_returns_to_its_secret_if_another_service_fails_sooner(
     toy.run(60)
     set_secret(toy, b"bad")
     toy.run(120)
+    crashed |= {task.id for task in toy.state.tasks.values() if task.replica.service == "db"}
+    toy.run(60)
     assert toy.release()[2].startswith("web/1 failed")
-    assert (served(toy), toy.release()[1]) == result
+    assert (served(toy), toy.release()[1]) == (result, ReleaseStatus.FAILED)
     toy.behaviour = runs_well
     set_secret(toy, b"better")
     toy.run(120)
