@@ -50,15 +50,13 @@ def read_arguments(words: Sequence[str], files: tuple[Path, ...]) -> Arguments:
 
 def _in_order(words: Sequence[str], files: tuple[Path, ...]) -> tuple[Path, ...]:
     """The order of the merge. Arguments override the files of -f, as in the first release. But a
-    project's own manifest that was typed before all of these is their base."""
-    from orb.manifest.files import NAMES
-
+    project's manifest that was typed before all of these is their base, if it is the only one."""
     context = click.get_current_context(silent=True)
     typed: Sequence[str] = context.meta.get(TYPED, ()) if context and files else ()
     options = [at for at, word in enumerate(typed) if _FILE_OPTION.match(word)]
     places = {word: at for at, word in enumerate(typed)}
     early = [word for word in words if options and places.get(word, len(typed)) < options[-1]]
-    is_base = bool(early) and (Path(words[0]).name in NAMES or Path(words[0]).is_dir())
+    is_base = bool(early) and _is_project(Path(early[0])) and not any(map(_is_project, files))
     if is_base and all(places[word] < options[0] for word in early):
         late = (word for word in words if word not in early)
         return (*map(Path, early), *files, *map(Path, late))
@@ -68,6 +66,13 @@ def _in_order(words: Sequence[str], files: tuple[Path, ...]) -> tuple[Path, ...]
             "  To choose the order, name every file with -f."
         )
     return (*files, *map(Path, words))
+
+
+def _is_project(path: Path) -> bool:
+    """Whether it is a folder, or has a name by which manifests are found."""
+    from orb.manifest.files import NAMES
+
+    return path.name in NAMES or path.is_dir()
 
 
 def plan_file_in(arguments: Arguments, beside: tuple[str, ...]) -> Path | None:

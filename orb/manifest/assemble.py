@@ -130,7 +130,7 @@ class Assembly:
             for text, place in values.texts(node, "`include`")
             if self._is_local(text, place)
         ]
-        if not paths or not self._may_include(paths[0], node.place, origin):
+        if not paths or not self._may_include(paths, node.place, origin):
             return None
         folder = paths[0].parent
         entry = settings.get("project_directory")
@@ -150,9 +150,9 @@ class Assembly:
         self.problems.error(place, message, "Copy it beside the manifest.")
         return False
 
-    def _may_include(self, path: Path, place: Place, origin: Origin) -> bool:
+    def _may_include(self, paths: Sequence[Path], place: Place, origin: Origin) -> bool:
         self.models += 1
-        if path.absolute() in origin.chain:
+        if path := next((one for one in paths if one.absolute() in origin.chain), None):
             self.problems.error(place, f"{path} includes itself", "Remove one `include`.")
             return False
         if self.models > MODELS_MAX:

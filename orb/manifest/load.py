@@ -335,8 +335,8 @@ def _variables(
     if target_environment == DEFAULT_ENVIRONMENT:  # `.env.default` is usually a template
         _note_ignored(own, listed, "--env-file", problems)
         own = []
-    named_places = {path.absolute() for path in listed}  # the order in which they were named counts
-    own = [path for path in own if path.absolute() not in named_places]
+    if len(own) == 1 and own[0].absolute() in map(Path.absolute, listed):
+        own = []  # it counts where it was named
     found: dict[str, str] = {}
     for path in (*listed, *filter(files.has_variables, (*reversed(usual), *own))):
         # As in Compose, `.env` of the current folder also wins inside that of the manifest.

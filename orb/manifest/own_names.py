@@ -13,6 +13,7 @@ _HOST: Final = re.compile(
     r"(?:://(?:[^\s/]*@)?+|\s-h\s*|--host[= ])([\w.-]+)"
     r"|(?<!:)(?<!\s-u)(?<!--user)\s([\w.-]+):\d"  # not a header, nor a user with a password
 )
+_OWNER: Final = re.compile(r"\bchown(?: -\S+)*+ \S+")
 _OPTION: Final = re.compile(r"(?<![\w.-])--([\w.-]+)[= ]([^\s-]\S*)")
 _LISTENS: Final = re.compile(
     r"(?!.*advertise)(.*[-_.])?(bind|listen|listeners)"
@@ -73,7 +74,8 @@ def _called(hook: Hook) -> set[str]:
 
 
 def _hosts_in(words: Sequence[str]) -> set[str]:
-    return {found[1] or found[2] for found in _HOST.finditer(" ".join(words).lower())}
+    line = _OWNER.sub("", " ".join(words).lower())
+    return {found[1] or found[2] for found in _HOST.finditer(line)}
 
 
 def _listened(container: ContainerSpec) -> set[str]:

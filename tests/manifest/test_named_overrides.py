@@ -41,7 +41,20 @@ def test_an_override_may_refer_to_the_first_manifest(tmp_path: Path, override: s
     assert images(tmp_path) == {"base": "x:1", "web": "x:1"}
 
 
-def test_an_override_must_not_include_itself(tmp_path: Path) -> None:
-    (tmp_path / "compose.prod.yaml").write_text("include: [compose.prod.yaml]")
+@pytest.mark.parametrize("item", ["compose.prod.yaml", "{path: [compose.yaml, compose.prod.yaml]}"])
+def test_an_override_must_not_include_itself(tmp_path: Path, item: str) -> None:
+    (tmp_path / "compose.prod.yaml").write_text(f"include: [{item}]")
     with pytest.raises(ManifestError, match=r"compose\.prod\.yaml includes itself"):
         images(tmp_path)
+
+
+def test_named_variables_of_the_current_folder_override_those_of_the_manifest(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "compose.yaml").write_text(BASE)
+    (tmp_path / ".env.prod").write_text("TAG=us")
+    (tmp_path / "eu").mkdir()
+    monkeypatch.chdir(tmp_path / "eu")
+    Path(".env.prod").write_text("TAG=eu")
+    app = load([], environment={"COMPOSE_ENV_FILES": ".env.prod"}, target_environment="prod").app
+    assert {one.task.container.image for one in app.services} == {"x:eu"}

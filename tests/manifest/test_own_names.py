@@ -49,6 +49,7 @@ def test_the_name_is_warned_of_unless_it_is_the_host_name(tmp_path, text, messag
         "environment: {KAFKA_ADVERTISED_LISTENERS: 'A://db:1', KAFKA_LISTENERS: 'DB://:1'}",
         "environment: {LDAP_BIND_USER: db}",
         "command: run --join db",
+        "post_start: [{command: 'chown -R db:1000 /data'}]",
         "pre_stop: [{command: 'pg_dump -h localhost db', environment: {PGUSER: db}}]",
         "command: run re--bind db",
         "environment: {LDAP_BIND: 'ldap://me:db@directory'}",
