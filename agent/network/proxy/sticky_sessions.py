@@ -18,16 +18,21 @@ _IS_STICKY: Final = f"{{ var(txn.to),field(3,/) -m str {STICKY} }}"
 
 
 def rules(backend: Backend) -> Iterator[str]:
-    """Send a client to the server in its cookie, and set the cookie if it has none."""
+    """Send a client to the server in its cookie, and set the cookie if it has none. There are two:
+    browsers send only one with a POST from another site, and keep only the other without HTTPS."""
     name = f"orb-{hashlib.sha256(without_detours(backend.name).encode()).hexdigest()[:8]}"
-    yield f"    http-request set-var(txn.kept) req.cook({name}) if {_IS_STICKY}"
+    cookies = {f"{name}-x": "SameSite=None; Secure", name: "SameSite=Lax"}
+    for one in cookies:  # the last one that was sent counts
+        is_sent = f"{{ req.cook({one}) -m found }}"
+        yield f"    http-request set-var(txn.kept) req.cook({one}) if {_IS_STICKY} {is_sent}"
     yield f"    http-request unset-var(txn.kept) if {{ var(txn.kept) -m str -f {LEAVING.name} }}"
     yield "    use-server %[var(txn.kept)] if { var(txn.kept) -m reg ^t[0-9]+$ }"
-    cookie = f"{name}=%[srv_name]; Path=/; HttpOnly; SameSite=Lax"
-    yield (
-        f'    http-response add-header Set-Cookie "{cookie}" '
-        f"if {_IS_STICKY} !{{ srv_name,strcmp(txn.kept) eq 0 }}"
-    )
+    for one, scope in reversed(cookies.items()):
+        cookie = f"{one}=%[srv_name]; Path=/; HttpOnly; {scope}"
+        yield (
+            f'    http-response add-header Set-Cookie "{cookie}" '
+            f"if {_IS_STICKY} !{{ srv_name,strcmp(txn.kept) eq 0 }}"
+        )
 
 
 def leaves(server: str) -> str:

@@ -387,6 +387,11 @@ def test_a_visitor_keeps_his_task_until_it_leaves(tmp_path: Path) -> None:
             await have(1, 2, 3)
             first, cookie = await visit("")
             assert cookie
+            other_site = cookie.replace("=", "-x=")
+            (said,) = await ask(80, a_request("/"), address=ADDRESS)
+            assert re.search(rb"set-cookie: orb-\w+-x=t\d+; .*SameSite=None; Secure\r", said)
+            for sent in (other_site, f"{cookie}; {other_site}9"):
+                assert [await visit(sent) for _ in range(3)] == [(first, "")] * 3
             assert [await visit(cookie) for _ in range(6)] == [(first, "")] * 6
             mine = next(n for n, web in enumerate(webs, 1) if str(web.port) == first)
             others = [number for number in (1, 2, 3) if number != mine]
