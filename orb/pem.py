@@ -52,6 +52,10 @@ _KEY_BLOCK: Final = re.compile(
 
 _JOINED: Final = re.compile(rb"[^\r\n\xbf]-----BEGIN [A-Z0-9 ]*(CERTIFICATE|PRIVATE KEY)-----")
 """Behind other text, but for the mark that some editors write first (EF BB BF)."""
+_LATE_MARK: Final = re.compile(
+    rb"(?!\A)(?<!-----\n)(?<!-----\r\n)\xef\xbb\xbf-----BEGIN CERTIFICATE-----"
+)
+"""OpenSSL accepts that mark only in the first line of a file, or right after another block."""
 _EXPLICIT_CURVE: Final = bytes.fromhex("06072a8648ce3d020130")
 """In DER: the algorithm `id-ecPublicKey`, then a sequence in place of the name of a curve."""
 
@@ -129,6 +133,11 @@ def is_elliptic(pem: bytes) -> bool:
         return isinstance(_certificates(pem)[0].public_key(), ec.EllipticCurvePublicKey)
     except InvalidInput, ValueError, UnsupportedAlgorithm:
         return False
+
+
+def has_skipped_certificate(pem: bytes) -> bool:
+    """Whether the proxy would overlook a certificate because of a byte order mark before it."""
+    return _LATE_MARK.search(pem) is not None
 
 
 def has_explicit_curve(pem: bytes) -> bool:
@@ -302,7 +311,7 @@ def _chain(certificate: x509.Certificate) -> Chain:
     try:
         names, issuer = fields.host_names(certificate), certificate.issuer.rfc4514_string()
     except ValueError, TypeError:  # TypeError: a bit string in a name
-        why = "the names or extensions of its certificate cannot be read; text must be in UTF-8"
+        why = "the names or extensions of its certificate cannot be read: their encoding is invalid"
         raise InvalidInput(why, remedy="Get a new certificate.") from None
     return Chain(span=span, names=names, issuer=issuer)
 

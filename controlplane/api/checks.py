@@ -15,7 +15,7 @@ from controlplane.api.environments import check_trust
 from controlplane.api.fixed_homes import check_fixed_homes
 from controlplane.api.kept_writers import check_kept_writers
 from controlplane.api.look import Look
-from controlplane.api.other_names import check_other_sites
+from controlplane.api.other_names import check_not_expired, check_other_sites
 from controlplane.api.overlaps.judge import check_overlaps
 from controlplane.api.requests import app_named
 from controlplane.api.successors import check_successors
@@ -281,7 +281,7 @@ def shows_certificates(spec: AppSpec) -> bool:
 async def check_app(state: State, command: ApplyApp) -> None:
     """Raises InvalidInput unless each secret that a rule names holds a certificate and its key.
     One that the app shows already must not hold up other changes. Raises Conflict if one would
-    break the site of another app."""
+    break the site of another app, or has expired and would replace a valid one."""
     brought = {digest_of(content): content for content in command.contents}
     shown = _shown(state, app_named(command))
     contents: dict[str, bytes] = {}
@@ -295,6 +295,7 @@ async def check_app(state: State, command: ApplyApp) -> None:
             await _check(state, app_named(command), secret.name, content)
         contents[secret.name] = content or b""
     check_other_sites(state, app_named(command), command.spec, contents)
+    check_not_expired(state, app_named(command), command.spec, contents)
 
 
 async def check_stored(state: State, environment: str, name: str, content: bytes) -> None:
@@ -347,6 +348,9 @@ def _uses_weak_signature(shown: Collection[bytes]) -> bool:
 
 
 def _read_as_nodes_do(content: bytes, shown: Collection[bytes]) -> None:
+    if pem.has_skipped_certificate(content):
+        remedy = "Save its parts as UTF-8 without BOM, and combine them again."
+        raise InvalidInput("a byte order mark hides one of its certificates", remedy=remedy)
     if pem.has_explicit_curve(content):
         why = "it has explicit curve parameters, which clients reject"
         remedy = "Convert the key with `openssl ec -param_enc named_curve`; get a new certificate."

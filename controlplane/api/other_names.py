@@ -1,4 +1,4 @@
-"""Certificates in secrets that are for other names than their hosts, or lack their chain.
+"""Certificates in secrets that are for other names, lack their chain, or are not valid now.
 
 A secret applies to all paths of its host at once. A CDN may expect another name, so that is only a
 warning, unless it would take a public certificate from the site of another app. The same holds for
@@ -19,6 +19,7 @@ from orb.contents import digest_of
 from orb.errors import Conflict, InvalidInput
 from orb.ids import AppKey, ServiceKey
 from orb.spec import AppSpec
+from orb.tls_renewal import day
 from orb.traffic import TLS_AUTO, TLS_OFF, Ingress
 
 Contents = Mapping[str, bytes]
@@ -28,13 +29,14 @@ _Uses = list[tuple[str, str, pem.Chain]]
 
 
 def notes_on_other_names(state: State, app: AppKey) -> tuple[str, ...]:
-    """A warning for each uncovered host and each incomplete chain of the app, after a release."""
+    """A warning for each uncovered host and each faulty chain of the app, after a release."""
     if (now := releases.current(state, app)) is None:
         return ()
     contents = {one.name: state.blobs.get(one.digest, b"") for one in now.spec.secrets}
     uses = _uses(now.spec, contents)
     notes = [f"{_words(*one)}. Name another secret with `tls`" for one in _uncovered(uses)]
     notes += map(_words_of_chain, _incomplete(uses))
+    notes += _notes_on_dates(uses, state.latest)
     notes += _notes_on_borrowed(state, app, now.spec)
     return tuple(f"warning: {note}" for note in notes)
 
@@ -84,6 +86,37 @@ def check_other_sites(state: State, app: AppKey, spec: AppSpec, contents: Conten
                     f"this one, first name it for {host} in `tls` of {name}"
                 ),
             )
+
+
+def check_not_expired(state: State, app: AppKey, spec: AppSpec, contents: Contents) -> None:
+    """Raises Conflict if an expired certificate would replace one that is valid, as from an old
+    checkout."""
+    if (now := releases.current(state, app)) is None:
+        return
+    had = {one.name: state.blobs.get(one.digest, b"") for one in now.spec.secrets}
+    before = _uses(now.spec, had)
+    valid = {host for _, host, chain in before if _is_valid(chain, host, state.latest)}
+    known = {(secret, host) for secret, host, _ in before if had[secret] == contents.get(secret)}
+    for secret, host, chain in _uses(spec, contents):
+        if host in valid and (secret, host) not in known and chain.span.not_after < state.latest:
+            raise Conflict(
+                f"the certificate in the secret {secret} expired on {day(chain.span.not_after)}, "
+                f"and would replace the valid one of {host}",
+                remedy="use the current certificate: this file or stored secret is outdated",
+            )
+
+
+def _is_valid(chain: pem.Chain, host: str, now: int) -> bool:
+    return chain.covers(host) and chain.span.not_before <= now < chain.span.not_after
+
+
+def _notes_on_dates(uses: _Uses, now: int) -> Iterator[str]:
+    for secret, span in {secret: chain.span for secret, _, chain in uses}.items():
+        what = f"the certificate in the secret {secret}"
+        if span.not_after <= now:
+            yield f"{what} expired on {day(span.not_after)}: clients reject it"
+        elif span.not_before > now:
+            yield f"{what} is not valid before {day(span.not_before)}: clients reject it until then"
 
 
 def _flaw(state: State, content: bytes, host: str) -> str:

@@ -1,5 +1,6 @@
 """Changes warn of a certificate in a secret that is for another host, or refuse it."""
 
+from contextlib import nullcontext
 from dataclasses import replace
 
 import pytest
@@ -11,8 +12,9 @@ from controlplane.state.own_commands import MarkCertificates, PutCertificate
 from orb import pem
 from orb.clock import SystemClock
 from orb.contents import SecretSpec, digest_of
-from orb.errors import Conflict
+from orb.errors import Conflict, InvalidInput
 from orb.ids import AppKey, Millis
+from orb.tls_renewal import day
 from orb.traffic import TLS_AUTO, TLS_OFF, Ingress
 from orb.v1 import control_pb2 as pb
 from orb.v1 import types_pb2
@@ -211,3 +213,42 @@ async def test_a_path_is_not_told_to_change_the_secret_of_the_site():
     await warnings(server, "shop", replace(SITE, tls="cert"), PRIVATE)
     await warnings(server, "beta", replace(SITE, path="/b"), PAIR, "staging")
     assert notes_on_other_names(server.toy.state, AppKey("staging", "beta")) == ()
+
+
+YEAR_MS = 365 * 86_400_000
+OLD, FUTURE = (
+    pem.issue(pem.new_authority(at)[0], HOST, at)
+    for at in (Millis(NOW - 3 * YEAR_MS), Millis(NOW + 3 * YEAR_MS))
+)
+
+
+@pytest.mark.parametrize(
+    ("content", "words"),
+    [
+        (OLD[0], f"expired on {day(OLD[1].not_after)}: clients reject it"),
+        (FUTURE[0], "is not valid before 2024"),
+    ],
+    ids=["expired", "future"],
+)
+async def test_a_certificate_that_is_not_valid_now_gets_a_warning(content, words):
+    rule = Ingress(host=HOST, port=80, tls="cert")
+    (of_plan,), (of_apply,) = await warnings(Server(Real(nodes=1)), "shop", rule, content)
+    assert of_plan == of_apply
+    assert of_apply.startswith(f"warning: the certificate in the secret cert {words}")
+
+
+async def test_an_expired_certificate_replaces_no_valid_one():
+    server, rule = Server(Real(nodes=1)), Ingress(host=HOST, port=80, tls="cert")
+    for content in (OLD[0], OLD[0], PAIR):
+        await warnings(server, "shop", rule, content)
+    with pytest.raises(Conflict, match=f"would replace the valid one of {HOST}"):
+        await warnings(server, "shop", rule, OLD[0])
+
+
+@pytest.mark.parametrize("between", [b"", b"\n", b"subject=x\n"])
+async def test_a_certificate_that_a_byte_order_mark_hides_is_refused(between):
+    mark, rule = b"\xef\xbb\xbf", Ingress(host=HOST, port=80, tls="cert")
+    content = mark + PAIR + between + mark + pem.certificates_of(AUTHORITY)
+    refusal = pytest.raises(InvalidInput, match="byte order mark") if between else nullcontext()
+    with refusal:
+        assert await warnings(Server(Real(nodes=1)), "shop", rule, content) == [[], []]

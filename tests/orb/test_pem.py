@@ -254,7 +254,7 @@ def test_an_issuer_that_cannot_be_read_is_refused_and_not_trusted() -> None:
     with pytest.raises(InvalidInput) as caught:
         pem.read(old)
     assert caught.value.message == (
-        "the names or extensions of its certificate cannot be read; text must be in UTF-8"
+        "the names or extensions of its certificate cannot be read: their encoding is invalid"
     )
     assert pem.trust(old) == pem.NO_TRUST
 
