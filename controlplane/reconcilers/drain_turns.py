@@ -29,7 +29,8 @@ from orb.spec import ServiceSpec
 MOVES_DIVISOR: Final = 4
 """A quarter of a service's replicas, but at least one, may move at the same time."""
 GETS_READY_MS: Final = Millis(60_000)
-"""A replica that stops first waits this long for one that is not ready, unless its move is why."""
+"""A replica that stops first waits this long for one that is not ready, unless its move is why or
+its health check allows a longer start."""
 WATCH_MAX_MS: Final = Millis(60_000)
 """A move is watched for `monitor`, but no longer than this: a node may wait for its reboot."""
 JUMP_MAX_MS: Final = Millis(24 * 3_600_000)
@@ -277,8 +278,8 @@ def is_late(survey: Survey, place: Place) -> bool:
 
 
 def is_overdue(survey: Survey, service: Service, new: Task) -> bool:
-    """Whether a task that starts beside an old one has had the time for its image, or for the start
-    that its health check allows."""
+    """Whether a new task has had the time for its image, or for the start that its health check
+    allows."""
     if new.state is not TaskState.RUNNING:
         return survey.waited_ms(new.since) > STARTS_MS
     return survey.waited_ms(new.since) > max(GETS_READY_MS, starts_within_ms(service))
@@ -311,4 +312,4 @@ def _serves_or_is_late(survey: Survey, task: Task) -> bool:
     """Whether the next replica may stop: this task is ready, or will perhaps never be."""
     if task.state is not TaskState.RUNNING:
         return False
-    return task.ready or survey.waited_ms(task.since) > GETS_READY_MS
+    return task.ready or is_overdue(survey, survey.state.services[task.replica.owner], task)

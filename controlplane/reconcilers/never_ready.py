@@ -8,6 +8,7 @@ from controlplane.reconcilers.replica_tasks import Place
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.updated import has_data, keeps_new_version
 from controlplane.state.former_revisions import left_by_rollback
+from controlplane.state.new_secrets import is_left_with_new_secrets
 from controlplane.state.tables import Service, Task
 from orb.lifecycle import ReleaseStatus
 from orb.spec import FailureAction
@@ -17,11 +18,13 @@ def never_ready(survey: Survey) -> Iterator[Task]:
     """New tasks of a paused release that did not become ready in time, so that the old version
     returns. Only where the old task had to stop first or has crashed before a rollback; elsewhere
     it still serves. Also in services that the pause does not hold: they have no other deadline.
-    But not in their updated replicas, whose data may no longer suit the old version."""
+    But not in their updated replicas, whose data may no longer suit the old version. The same
+    holds if the release has failed with new secrets, which no rollback takes back."""
     for key, places in survey.kept.items():
         service = survey.state.services[key]
         release = survey.release_of(service)
-        if release is None or release.status is not ReleaseStatus.PAUSED:
+        is_paused = release is not None and release.status is ReleaseStatus.PAUSED
+        if release is None or not (is_paused or is_left_with_new_secrets(survey.state, service)):
             continue
         is_held = survey.is_held(service)
         if service.spec.update.failure_action is FailureAction.CONTINUE and not is_held:
@@ -54,4 +57,6 @@ def _may_return(survey: Survey, place: Place, old: int) -> bool:
     if survey.is_held(service):
         return not keeps_new_version(survey.state, place.replica.key, old)
     had_old = any(task.revision != service.revision for task in place.ended)
-    return not place.has_left(old) and (had_old or survey.retained_revision(service) is not None)
+    # Without data, it does not matter that a release in between has served here.
+    since = old if has_data(survey.state, service, old) else service.revision
+    return not place.has_left(since) and (had_old or survey.retained_revision(service) is not None)
