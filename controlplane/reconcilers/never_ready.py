@@ -6,7 +6,7 @@ from itertools import chain
 from controlplane.reconcilers.allowed_time import allowed_ms
 from controlplane.reconcilers.replica_tasks import Place
 from controlplane.reconcilers.survey import Survey
-from controlplane.reconcilers.updated import has_data, keeps_new_version
+from controlplane.reconcilers.updated import has_data, is_untried_with_secrets, keeps_new_version
 from controlplane.state.former_revisions import left_by_rollback
 from controlplane.state.new_secrets import is_left_with_new_secrets
 from controlplane.state.tables import Service, Task
@@ -54,6 +54,8 @@ def _may_return(survey: Survey, place: Place, old: int) -> bool:
     """Whether a pause may give the replica the *old* revision. Where the new one serves and has not
     failed, a replica that was added has nothing to return to."""
     service = place.service
+    if is_left_with_new_secrets(survey.state, service):
+        return is_untried_with_secrets(survey.state, service, place.ended)
     if survey.is_held(service):
         return not keeps_new_version(survey.state, place.replica.key, old)
     had_old = any(task.revision != service.revision for task in place.ended)

@@ -14,7 +14,7 @@ from controlplane.reconcilers.replica_tasks import (
 )
 from controlplane.reconcilers.reversed_joins import has_none_to_join
 from controlplane.reconcilers.single_sidecars import single_sidecar
-from controlplane.reconcilers.updated import has_data, keeps_new_version, updated_by
+from controlplane.reconcilers.updated import has_data, is_untried_with_secrets, keeps_new_version
 from controlplane.state.diffs import by_name
 from controlplane.state.former_revisions import (
     PROVEN_FIRST_RULES,
@@ -23,7 +23,6 @@ from controlplane.state.former_revisions import (
     left_by_rollback,
 )
 from controlplane.state.last_tasks import ended_by_itself, has_succeeded, is_periodic, runs_once
-from controlplane.state.new_secrets import is_left_with_new_secrets
 from controlplane.state.shares import is_in_steps
 from controlplane.state.sidecars import is_forbidden_copy
 from controlplane.state.tables import ENDED_TASKS_PER_REPLICA_MAX, Service, State, Task
@@ -33,6 +32,8 @@ from orb.sidecars import is_autoscaled
 
 TRIES: Final = 2
 """An old revision that failed this often in a row before it was ready makes way for the new."""
+CRASHES_WITH_SECRETS: Final = 3
+"""As many as fail a release."""
 WAKES_MS: Final = Millis(10_000)
 """How long the new version of a service that slept may start before the old one does too."""
 
@@ -65,7 +66,7 @@ def returns_to(
         return not place.wanted or not place.service.stops_first
     last = gone[-1] if gone else None
     is_paused = status is ReleaseStatus.PAUSED
-    is_stuck = is_paused or _never_worked_with_secrets(state, place)
+    is_stuck = is_paused or _fails_with_secrets(state, place)
     may_return = is_stuck and not place.wanted and _has_just_failed(state, place)
     if last is not None and _was_not_replaced(state, last):
         crashes_again = ended_by_itself(last) and revision == left_by_rollback(state, place.service)
@@ -78,10 +79,13 @@ def returns_to(
     return is_beside or may_return
 
 
-def _never_worked_with_secrets(state: State, place: Place) -> bool:
-    """One that has worked keeps the new content: the former one may have leaked."""
+def _fails_with_secrets(state: State, place: Place) -> bool:
+    """Whether it would have paused a release of new secrets if that had not failed already."""
     service = place.service
-    return is_left_with_new_secrets(state, service) and updated_by(service, place.ended) is None
+    if not is_untried_with_secrets(state, service, place.ended):
+        return False
+    crashes = sum(at >= service.since for at in place.replica.failures)
+    return crashes >= CRASHES_WITH_SECRETS or any(task.never_ready for task in place.ended[-1:])
 
 
 def _has_run_anew(place: Place) -> bool:

@@ -9,6 +9,7 @@ from collections.abc import Iterable
 from controlplane.reconcilers.sweep import PROVE_MS
 from controlplane.state.former_revisions import data_of, left_by_rollback
 from controlplane.state.last_tasks import ended_by_itself
+from controlplane.state.new_secrets import is_left_with_new_secrets
 from controlplane.state.releases import current
 from controlplane.state.shares import steps_of
 from controlplane.state.tables import Service, State, Task
@@ -39,9 +40,10 @@ def _is_kept_by_rollback(state: State, key: ReplicaKey, old: int) -> bool:
 
 
 def shows_update(state: State, service: Service, tasks: Iterable[Task]) -> Task | None:
-    """The task that `keeps_new_version` needs, also after many that have failed."""
+    """The task that this module's decisions need, also after many that have failed."""
     back = current(state, service.key.owner)
     is_kept = back is not None and service.key.service in upgraded_in(state, back)
+    is_kept = is_kept or is_left_with_new_secrets(state, service)
     return _last_served(service, tasks) if is_kept else updated_by(service, tasks)
 
 
@@ -54,6 +56,15 @@ def updated_by(service: Service, tasks: Iterable[Task]) -> Task | None:
     """The task which shows that its replica is updated; None if it is not."""
     last = _last_served(service, tasks)
     return last if last is not None and last.revision == service.revision else None
+
+
+def is_untried_with_secrets(state: State, service: Service, tasks: Iterable[Task]) -> bool:
+    """Whether a failed release has left the replica with new secrets with which it has not served.
+    One that has served keeps them, also after a restart: the former content may have leaked."""
+    if not is_left_with_new_secrets(state, service):
+        return False
+    last = _last_served(service, tasks)
+    return last is None or not state.spec_of(last).runs_as(service.spec.task)
 
 
 def _failed_early(service: Service, task: Task) -> bool:

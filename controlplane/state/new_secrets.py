@@ -10,6 +10,7 @@ from controlplane.state.diffs import by_name
 from controlplane.state.former_revisions import last_done
 from controlplane.state.tables import Release, Service, State
 from controlplane.state.undo_refusals import secrets_of
+from orb.data_folders import database_mounts, is_database_image
 from orb.ids import ServiceKey
 from orb.lifecycle import ReleaseStatus
 from orb.spec import FailureAction
@@ -31,16 +32,19 @@ def is_down_with_new_secrets(state: State, now: Release, name: str) -> bool:
 
 
 def is_left_with_new_secrets(state: State, service: Service) -> bool:
-    """Whether the service stops first and has only got new stored secrets, in a release that has
-    failed before it was done. That was not paused if another service failed sooner."""
+    """Whether the service is a database that has only got new stored secrets, in a release that has
+    failed before it was done. That was not paused if another service failed sooner. Clients may
+    only fail while their database restarts, and the former content may be revoked."""
     app = service.key.owner
     now = state.releases[app][state.apps[app].release]
     if now.status is not ReleaseStatus.FAILED or now.was_done or not service.stops_first:
         return False
-    if service.spec.update.failure_action is FailureAction.CONTINUE:
+    task = service.spec.task
+    is_database = is_database_image(task.container.image) or database_mounts(task)
+    if not is_database or service.spec.update.failure_action is FailureAction.CONTINUE:
         return False
     good = last_done(state, app, now.number)
     old = by_name(good.spec).get(service.key.service) if good else None
-    if old is None or state.rules < RETURNS_TO_SECRETS_RULES or old.task.runs_as(service.spec.task):
+    if old is None or state.rules < RETURNS_TO_SECRETS_RULES or old.task.runs_as(task):
         return False
-    return externals.with_stored_of(now.spec, old).task.runs_as(service.spec.task)
+    return externals.with_stored_of(now.spec, old).task.runs_as(task)

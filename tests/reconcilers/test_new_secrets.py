@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from controlplane.state.commands import ApplyApp, SetSecret, UndoRelease
+from controlplane.state.commands import ApplyApp, RestartServices, SetSecret, UndoRelease
 from controlplane.state.tables import Task
 from orb.contents import FileKind
 from orb.ids import AppKey
@@ -28,6 +28,11 @@ def with_secret(order: UpdateOrder) -> ServiceSpec:
     secret = a_grant("pass", b"", kind=FileKind.SECRET, target="/run/secrets/pass")
     spec = a_service_spec("db", replicas=1, update=UpdateConfig(order=order))
     return with_files(spec, secret)
+
+
+def a_database() -> ServiceSpec:
+    db = with_secret(UpdateOrder.STOP_FIRST)
+    return replace(db, task=replace(db.task, container=replace(db.task.container, image="redis")))
 
 
 @pytest.mark.parametrize("order", list(UpdateOrder))
@@ -61,7 +66,7 @@ def test_a_database_returns_to_its_secret_if_another_service_fails_sooner(
     toy, crashed = Toy(behaviour=behaviour), set[int]()
     set_secret(toy, b"good")
     web = replace(with_secret(UpdateOrder.START_FIRST), name="web")
-    app = an_app_with_files(with_secret(UpdateOrder.STOP_FIRST), web, external=("pass",))
+    app = an_app_with_files(a_database(), web, external=("pass",))
     toy.do(ApplyApp(environment="default", spec=app))
     toy.run(60)
     set_secret(toy, b"bad")
@@ -74,6 +79,37 @@ def test_a_database_returns_to_its_secret_if_another_service_fails_sooner(
     set_secret(toy, b"better")
     toy.run(120)
     assert (served(toy), toy.release()[1]) == ([3, 3], ReleaseStatus.DONE)
+
+
+@pytest.mark.parametrize(
+    ("is_database", "crashes", "restarts", "revision"),
+    [(True, 3, False, 1), (True, 2, False, 2), (False, 3, False, 2), (True, 3, True, 3)],
+)
+def test_only_a_database_that_has_never_worked_with_a_secret_leaves_it_in_a_failed_release(
+    *, is_database: bool, crashes: int, restarts: bool, revision: int
+) -> None:
+    def behaviour(task: Task) -> Report | None:
+        if task.replica.service == "web":
+            return failed(task) if task.revision > 1 else None
+        if task.revision != 2 + restarts or len(crashed) == crashes:
+            return None
+        if toy.now - task.created_at < 10_000:
+            return replace(failed(task), state=TaskState.RUNNING)
+        crashed.append(task)
+        return failed(task)
+
+    toy, crashed = Toy(behaviour=behaviour), list[Task]()
+    set_secret(toy, b"leaked")
+    other = a_database() if is_database else with_secret(UpdateOrder.STOP_FIRST)
+    web = replace(with_secret(UpdateOrder.START_FIRST), name="web")
+    toy.do(ApplyApp(environment="default", spec=an_app_with_files(other, web, external=("pass",))))
+    toy.run(60, 2_000)
+    set_secret(toy, b"new")
+    toy.run(120)
+    if restarts:
+        toy.do(RestartServices(app=AppKey("default", "shop")))
+        toy.run(120)
+    assert (served(toy), toy.release()[1]) == ([1, revision], ReleaseStatus.FAILED)
 
 
 def test_a_service_returns_although_its_former_version_failed_to_start_once() -> None:

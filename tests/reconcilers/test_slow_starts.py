@@ -13,7 +13,7 @@ from orb.work import Report
 from tests.factories import a_service_spec, an_app_with_files
 from tests.reconcilers.settling import failed
 from tests.reconcilers.test_joiners import Real
-from tests.reconcilers.test_new_secrets import served, set_secret, with_secret
+from tests.reconcilers.test_new_secrets import a_database, served, set_secret, with_secret
 
 STOPS_FIRST = UpdateConfig(order=UpdateOrder.STOP_FIRST)
 
@@ -72,7 +72,7 @@ def test_a_database_that_hangs_with_a_new_secret_returns_if_another_service_fail
     toy = Real()
     toy.behaviour = lambda task: web_crashes_and_others_hang(task, since=2)
     set_secret(toy, b"good")
-    db = with_secret(UpdateOrder.STOP_FIRST)
+    db = a_database()
     db = replace(db, update=replace(db.update, failure_action=action))
     web = replace(with_secret(UpdateOrder.START_FIRST), name="web")
     toy.do(ApplyApp(environment="default", spec=an_app_with_files(db, web, external=("pass",))))
