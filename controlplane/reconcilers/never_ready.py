@@ -5,6 +5,7 @@ from itertools import chain
 
 from controlplane.reconcilers.allowed_time import allowed_ms
 from controlplane.reconcilers.replica_tasks import Place
+from controlplane.reconcilers.returning import has_finished_with
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.updated import has_data, is_untried_with_secrets, keeps_new_version
 from controlplane.state.former_revisions import left_by_rollback
@@ -54,6 +55,8 @@ def _may_return(survey: Survey, place: Place, old: int) -> bool:
     """Whether a pause may give the replica the *old* revision. Where the new one serves and has not
     failed, a replica that was added has nothing to return to."""
     service = place.service
+    if has_finished_with(survey.state, place, old, survey.now):
+        return False  # the new one would only start from its beginning
     if is_left_with_new_secrets(survey.state, service):
         return is_untried_with_secrets(survey.state, service, place.ended)
     if survey.is_held(service):

@@ -8,7 +8,14 @@ from controlplane.state.commands import ApplyApp
 from controlplane.state.tables import Task
 from orb.ids import Millis
 from orb.lifecycle import Availability, ReleaseStatus, TaskState
-from orb.spec import FailureAction, Healthcheck, UpdateConfig, UpdateOrder
+from orb.spec import (
+    FailureAction,
+    Healthcheck,
+    RestartCondition,
+    RestartPolicy,
+    UpdateConfig,
+    UpdateOrder,
+)
 from orb.work import Report
 from tests.factories import a_service_spec, an_app_with_files
 from tests.reconcilers.settling import failed
@@ -81,3 +88,23 @@ def test_a_database_that_hangs_with_a_new_secret_returns_if_another_service_fail
     toy.run(60, 2_000)
     toy.run(900, 30_000)
     assert (served(toy), toy.release()[1]) == (ready, ReleaseStatus.FAILED)
+
+
+def test_a_pause_does_not_begin_long_work_again_whose_old_version_has_completed() -> None:
+    def behaviour(task: Task) -> Report:
+        if task.replica.service == "web":
+            return web_crashes_and_others_hang(task, since=2)
+        runs.add(task.id)
+        if task.revision == 1 and task.ready:
+            return Report(task=task.id, state=TaskState.STOPPED, exit_code=0)
+        return running(task, ready=task.revision == 1)
+
+    toy, runs = Real(behaviour=behaviour), set[int]()
+    once = RestartPolicy(condition=RestartCondition.NONE)
+    pauses = UpdateConfig(failure_action=FailureAction.PAUSE)
+    for image in ("v1", "v2"):
+        work = a_service_spec("work", replicas=1, image=image, update=STOPS_FIRST, restart=once)
+        toy.apply_app(work, a_service_spec("web", replicas=1, image=image, update=pauses))
+        toy.run(60, 2_000)
+    toy.run(1_500, 50_000)
+    assert (len(runs), toy.release()[1]) == (2, ReleaseStatus.PAUSED)
