@@ -49,15 +49,16 @@ def read_arguments(words: Sequence[str], files: tuple[Path, ...]) -> Arguments:
 
 
 def _in_order(words: Sequence[str], files: tuple[Path, ...]) -> tuple[Path, ...]:
-    """The order of the merge. Arguments override the files of -f, as in the first release. But a
-    project's manifest that was typed before all of these is their base, if it is the only one."""
+    """The order of the merge. Arguments override the files of -f, as in the first release. But this
+    folder's manifest, if typed before all of these, is their base unless they are projects too."""
     context = click.get_current_context(silent=True)
     typed: Sequence[str] = context.meta.get(TYPED, ()) if context and files else ()
     options = [at for at, word in enumerate(typed) if _FILE_OPTION.match(word)]
     places = {word: at for at, word in enumerate(typed)}
     early = [word for word in words if options and places.get(word, len(typed)) < options[-1]]
-    is_base = bool(early) and _is_project(Path(early[0])) and not any(map(_is_project, files))
+    is_base = bool(early) and _is_own(Path(early[0])) and not any(map(_is_project, files))
     if is_base and all(places[word] < options[0] for word in early):
+        note(f"note: {files[-1]} overrides {early[0]}")
         late = (word for word in words if word not in early)
         return (*map(Path, early), *files, *map(Path, late))
     if early:
@@ -66,6 +67,12 @@ def _in_order(words: Sequence[str], files: tuple[Path, ...]) -> tuple[Path, ...]
             "  To choose the order, name every file with -f."
         )
     return (*files, *map(Path, words))
+
+
+def _is_own(path: Path) -> bool:
+    from orb.manifest.files import is_current
+
+    return _is_project(path) and is_current(path if path.is_dir() else path.parent)
 
 
 def _is_project(path: Path) -> bool:

@@ -5,7 +5,8 @@ from typing import Final
 
 _SECRET_NAME: Final = re.compile(
     r"pass(w(or)?d|phrase)|pgpass|masterauth|secret|credential|erlang_cookie"
-    r"|(^|[_.-])(pass\d*|pwd|pw|token|jwt|auth|(api|private|access|master)?_?key|salt)([_.-]|$)"
+    r"|(^|[_.-])(pass|pwd|pw|token|jwt|auth(?!0)|(api|private|access|master)?_?key|salt)"
+    r"\d*([_.-]|$)"
     r"|(^|[_.-])(api|private|access|auth)_?(key|token)s$|^tokens$"
     r"|(db|smtp|mail|admin|root|user)pass$|auth(token|key)$",
     re.IGNORECASE,

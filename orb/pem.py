@@ -11,6 +11,7 @@ import ipaddress
 import json
 import re
 from dataclasses import dataclass, replace
+from itertools import pairwise
 from typing import Final, NamedTuple
 
 lazy from cryptography import x509
@@ -52,9 +53,7 @@ _KEY_BLOCK: Final = re.compile(
 
 _JOINED: Final = re.compile(rb"[^\r\n\xbf]-----BEGIN [A-Z0-9 ]*(CERTIFICATE|PRIVATE KEY)-----")
 """Behind other text, but for the mark that some editors write first (EF BB BF)."""
-_LATE_MARK: Final = re.compile(
-    rb"(?!\A)(?<!-----\n)(?<!-----\r\n)\xef\xbb\xbf-----BEGIN CERTIFICATE-----"
-)
+_MARKED: Final = b"\xef\xbb\xbf-----BEGIN CERTIFICATE-----"
 """OpenSSL accepts that mark only in the first line of a file, or right after another block."""
 _EXPLICIT_CURVE: Final = bytes.fromhex("06072a8648ce3d020130")
 """In DER: the algorithm `id-ecPublicKey`, then a sequence in place of the name of a curve."""
@@ -137,7 +136,10 @@ def is_elliptic(pem: bytes) -> bool:
 
 def has_skipped_certificate(pem: bytes) -> bool:
     """Whether the proxy would overlook a certificate because of a byte order mark before it."""
-    return _LATE_MARK.search(pem) is not None
+    pairs = pairwise(pem.split(b"\n"))
+    return any(
+        line.startswith(_MARKED) and not last.startswith(b"-----END") for last, line in pairs
+    )
 
 
 def has_explicit_curve(pem: bytes) -> bool:

@@ -128,7 +128,7 @@ class Changes:
             if first := first_answer(state, request):
                 return _reply(app.app, first, self._warnings.of(request))
             command = with_kept_settings(state, command, request)
-            await check_declared(state, command, request)
+            await check_declared(state, command, request, look.now)
             notes = notes_on_same_project(state, app, request)
             notes += notes_on_spec(state, app, command.spec)
             notes += notes_on_replaced_data(state, app, command.spec)
@@ -230,7 +230,7 @@ class Changes:
         warnings = tuple(warnings_of_waiting_versions(look.state, environment, request.name))
         warnings += tuple(warnings_of_old_tasks(look.state, environment, request.name))
         warnings += tuple(warnings_of_completed_work(look.state, command))
-        warnings += tuple(warnings_of_other_names(look.state, command))
+        warnings += tuple(warnings_of_other_names(look.state, command, look.now))
         if request.spare_work:
             check_no_work_stops(look.state, command)
             warnings += warnings_of_stopped_work(look.state, command)

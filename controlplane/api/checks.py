@@ -64,7 +64,9 @@ def check_nothing_lost(look: Look) -> None:
         )
 
 
-async def check_declared(state: State, command: ApplyApp, request: pb.ApplyRequest) -> None:
+async def check_declared(
+    state: State, command: ApplyApp, request: pb.ApplyRequest, now: int
+) -> None:
     """Raises OrbError if the app must not be applied to the current state."""
     app = app_named(command)
     check_origin(state, app, command.spec, request)
@@ -76,7 +78,7 @@ async def check_declared(state: State, command: ApplyApp, request: pb.ApplyReque
     check_kept_writers(state, app, command.spec, request)
     check_successors(state, app, command.spec)
     if shows_certificates(command.spec):
-        await check_app(state, command)
+        await check_app(state, command, now)
 
 
 async def check_undo(state: State, command: UndoRelease) -> None:
@@ -278,7 +280,7 @@ def shows_certificates(spec: AppSpec) -> bool:
     return any(True for _ in _named(spec))
 
 
-async def check_app(state: State, command: ApplyApp) -> None:
+async def check_app(state: State, command: ApplyApp, now: int) -> None:
     """Raises InvalidInput unless each secret that a rule names holds a certificate and its key.
     One that the app shows already must not hold up other changes. Raises Conflict if one would
     break the site of another app, or has expired and would replace a valid one."""
@@ -295,7 +297,7 @@ async def check_app(state: State, command: ApplyApp) -> None:
             await _check(state, app_named(command), secret.name, content)
         contents[secret.name] = content or b""
     check_other_sites(state, app_named(command), command.spec, contents)
-    check_not_expired(state, app_named(command), command.spec, contents)
+    check_not_expired(state, app_named(command), command.spec, contents, now)
 
 
 async def check_stored(state: State, environment: str, name: str, content: bytes) -> None:

@@ -41,9 +41,9 @@ def notes_on_other_names(state: State, app: AppKey) -> tuple[str, ...]:
     return tuple(f"warning: {note}" for note in notes)
 
 
-def warnings_of_other_names(state: State, command: SetSecret) -> Iterator[str]:
+def warnings_of_other_names(state: State, command: SetSecret, now: int) -> Iterator[str]:
     """The same warnings for the new content of a stored secret. Raises Conflict like
-    `check_other_sites`."""
+    `check_other_sites` and `check_not_expired`."""
     stored = state.secrets.get((command.environment, command.name))
     is_new = stored is None or stored.digest != digest_of(command.content)
     for key, app in state.apps.items():
@@ -54,6 +54,7 @@ def warnings_of_other_names(state: State, command: SetSecret) -> Iterator[str]:
         contents = dict.fromkeys(names, command.content)
         if is_new:  # else a retry, which must reach the remaining apps
             check_other_sites(state, key, spec, contents)
+            check_not_expired(state, key, spec, contents, now)
         uses = _uses(spec, contents)
         for _, host in _uncovered(uses):
             yield f"warning: {key.app}: {_words(command.name, host)}"
@@ -88,17 +89,19 @@ def check_other_sites(state: State, app: AppKey, spec: AppSpec, contents: Conten
             )
 
 
-def check_not_expired(state: State, app: AppKey, spec: AppSpec, contents: Contents) -> None:
+def check_not_expired(
+    state: State, app: AppKey, spec: AppSpec, contents: Contents, now: int
+) -> None:
     """Raises Conflict if an expired certificate would replace one that is valid, as from an old
     checkout."""
-    if (now := releases.current(state, app)) is None:
+    if (release := releases.current(state, app)) is None:
         return
-    had = {one.name: state.blobs.get(one.digest, b"") for one in now.spec.secrets}
-    before = _uses(now.spec, had)
-    valid = {host for _, host, chain in before if _is_valid(chain, host, state.latest)}
+    had = {one.name: state.blobs.get(one.digest, b"") for one in release.spec.secrets}
+    before = _uses(release.spec, had)
+    valid = {host for _, host, chain in before if _is_valid(chain, host, now)}
     known = {(secret, host) for secret, host, _ in before if had[secret] == contents.get(secret)}
     for secret, host, chain in _uses(spec, contents):
-        if host in valid and (secret, host) not in known and chain.span.not_after < state.latest:
+        if host in valid and (secret, host) not in known and chain.span.not_after < now:
             raise Conflict(
                 f"the certificate in the secret {secret} expired on {day(chain.span.not_after)}, "
                 f"and would replace the valid one of {host}",

@@ -64,7 +64,7 @@ class Plans:
             check_nothing_lost(look)
             if isinstance(command, ApplyApp):
                 command = with_kept_settings(look.state, command, request.apply)
-                await check_declared(look.state, command, request.apply)
+                await check_declared(look.state, command, request.apply, look.now)
                 notes = notes_on_same_project(look.state, app, request.apply)
                 notes = notes or notes_on_other_apps(look.state, app, command.spec)
                 notes += notes_on_spec(look.state, app, command.spec)

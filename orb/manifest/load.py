@@ -335,7 +335,8 @@ def _variables(
     if target_environment == DEFAULT_ENVIRONMENT:  # `.env.default` is usually a template
         _note_ignored(own, listed, "--env-file", problems)
         own = []
-    if len(own) == 1 and own[0].absolute() in map(Path.absolute, listed):
+    there = [os.path.realpath(path) for path in own if is_file(path)] if listed else []
+    if len(there) == 1 and there[0] in map(os.path.realpath, listed):
         own = []  # it counts where it was named
     found: dict[str, str] = {}
     for path in (*listed, *filter(files.has_variables, (*reversed(usual), *own))):

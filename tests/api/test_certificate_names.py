@@ -245,10 +245,21 @@ async def test_an_expired_certificate_replaces_no_valid_one():
         await warnings(server, "shop", rule, OLD[0])
 
 
-@pytest.mark.parametrize("between", [b"", b"\n", b"subject=x\n"])
+@pytest.mark.parametrize("between", [b"", b"\n", b"subject=x\n", b"# -----\n"])
 async def test_a_certificate_that_a_byte_order_mark_hides_is_refused(between):
     mark, rule = b"\xef\xbb\xbf", Ingress(host=HOST, port=80, tls="cert")
     content = mark + PAIR + between + mark + pem.certificates_of(AUTHORITY)
     refusal = pytest.raises(InvalidInput, match="byte order mark") if between else nullcontext()
     with refusal:
         assert await warnings(Server(Real(nodes=1)), "shop", rule, content) == [[], []]
+
+
+@pytest.mark.parametrize("is_stored", [False, True])
+async def test_a_certificate_also_expires_while_nothing_is_written_to_the_log(is_stored):
+    server, rule = Server(Real(nodes=1)), Ingress(host=HOST, port=80, tls="cert")
+    renewed = pem.issue(AUTHORITY, HOST, Millis(SPAN.not_after - 86_400_000))[0]
+    await stored(server, renewed)
+    await warnings(server, "shop", rule, None if is_stored else renewed)
+    server.toy.now = Millis(SPAN.not_after + 1)
+    with pytest.raises(Conflict, match="would replace the valid one"):
+        await (stored(server, PAIR) if is_stored else warnings(server, "shop", rule, PAIR))

@@ -260,7 +260,7 @@ def applied(content: bytes, *, external: bool = False, state: State | None = Non
     assert checks.shows_certificates(spec)
     contents = () if external else (content,)
     command = ApplyApp(environment="default", spec=spec, contents=contents)
-    asyncio.run(checks.check_app(state or State(), command))
+    asyncio.run(checks.check_app(state or State(), command, NOW))
 
 
 def test_an_apply_with_the_key_of_another_certificate_is_refused() -> None:

@@ -29,7 +29,7 @@ def running(*services: ServiceSpec) -> Real:
 
 def check(state: State, *services: ServiceSpec) -> None:
     command = ApplyApp(environment="default", spec=an_app_spec(*services))
-    asyncio.run(check_declared(state, command, pb.ApplyRequest()))
+    asyncio.run(check_declared(state, command, pb.ApplyRequest(), 0))
 
 
 @pytest.mark.parametrize("api", [with_nfs("api"), Version("y").spec("api")])

@@ -33,7 +33,7 @@ async def check(
 
     toy = Toy(nodes=1)
     toy.do(command(db=first or writer(), **({"pg": before} if before else {})))
-    await check_declared(toy.state, command(db=db, pg=pg), request)
+    await check_declared(toy.state, command(db=db, pg=pg), request, toy.now)
 
 
 @pytest.mark.parametrize(

@@ -135,7 +135,7 @@ def test_apply_plan_and_undo_check_it() -> None:
     state, spec = a_shop(a_node("n1")), an_app_spec(database("pg", placement=ON_N2))
     with pytest.raises(Conflict, match="db would stop"):
         asyncio.run(
-            check_declared(state, ApplyApp(environment="default", spec=spec), pb.ApplyRequest())
+            check_declared(state, ApplyApp(environment="default", spec=spec), pb.ApplyRequest(), 0)
         )
     now = state.releases[SHOP][1]
     state.releases[SHOP] = {1: replace(now, spec=spec), 2: replace(now, number=2)}

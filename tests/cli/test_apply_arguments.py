@@ -524,6 +524,7 @@ def test_a_change_of_one_service_says_that_it_resumes_another(orbctl, cluster, w
         ("-f compose.yaml live.yaml -d", "web:live", False),
         ("-f live.yaml compose.yaml -d", "web:2", False),
         ("live.yaml -f compose.yaml -d", "web:live", True),
+        ("prod/compose.yaml -f live.yaml -d", "web:2", True),
         ("orb.yaml -f compose.yaml -d", "web:live", True),
         ("-f live.yaml compose.yaml -f live.yaml -d", "web:2", True),
     ],
@@ -533,5 +534,7 @@ def test_a_manifest_before_an_override_does_not_win_silently(
 ) -> None:
     for name in {"live.yaml", "orb.yaml"}.intersection({"live.yaml", *line.split()}):
         Path(name).write_text("services: {web: {image: 'web:live'}}")
+    Path("prod").mkdir()
+    Path("compose.yaml").copy_into("prod")
     result = orbctl("apply", *line.split())
     assert (applied(cluster)["web"], "was named first" in result.stderr) == (image, warns)

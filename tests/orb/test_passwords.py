@@ -190,6 +190,6 @@ def test_so_named_variables_are_hidden(name: str) -> None:
 
 
 def test_several_keys_and_private_keys_under_any_name_are_hidden() -> None:
-    names = ("API_KEYS", "TOKENS", "MASTERKEY", "DB_PASS1", "MAX_TOKENS", "AUTH0_DOMAIN")
+    names = ("API_KEYS", "TOKENS", "MASTERKEY", "API_KEY2", "MAX_TOKENS", "AUTH0_DOMAIN")
     assert [hidden(name, "x") for name in names] == [*["***"] * 4, "x", "x"]
     assert hidden("APP_PEM", "-----BEGIN EC PRIVATE KEY-----\nMHcC") == "***"
