@@ -136,10 +136,9 @@ def is_elliptic(pem: bytes) -> bool:
 
 def has_skipped_certificate(pem: bytes) -> bool:
     """Whether the proxy would overlook a certificate because of a byte order mark before it."""
-    pairs = pairwise(pem.split(b"\n"))
-    return any(
-        line.startswith(_MARKED) and not last.startswith(b"-----END") for last, line in pairs
-    )
+    pairs = pairwise([b"-----END", *pem.split(b"\n")])
+    marked = ((last, line) for last, line in pairs if _MARKED in line)
+    return any(line.index(_MARKED) or not last.startswith(b"-----END") for last, line in marked)
 
 
 def has_explicit_curve(pem: bytes) -> bool:

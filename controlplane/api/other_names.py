@@ -52,7 +52,7 @@ def warnings_of_other_names(state: State, command: SetSecret, now: int) -> Itera
         spec = state.releases[key][app.release].spec
         names = (one.name for one in spec.secrets if externals.is_stored_as(one, command.name))
         contents = dict.fromkeys(names, command.content)
-        if is_new:  # else a retry, which must reach the remaining apps
+        if is_new and contents:  # else a retry, which must reach the remaining apps
             check_other_sites(state, key, spec, contents)
             check_not_expired(state, key, spec, contents, now)
         uses = _uses(spec, contents)

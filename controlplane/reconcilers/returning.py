@@ -66,7 +66,7 @@ def returns_to(
         return not place.wanted or not place.service.stops_first
     last = gone[-1] if gone else None
     is_paused = status is ReleaseStatus.PAUSED
-    is_stuck = is_paused or _fails_with_secrets(state, place)
+    is_stuck = is_paused or _fails_with_secrets(state, place, now)
     may_return = is_stuck and not place.wanted and _has_just_failed(state, place)
     if last is not None and _was_not_replaced(state, last):
         crashes_again = ended_by_itself(last) and revision == left_by_rollback(state, place.service)
@@ -79,13 +79,14 @@ def returns_to(
     return is_beside or may_return
 
 
-def _fails_with_secrets(state: State, place: Place) -> bool:
+def _fails_with_secrets(state: State, place: Place, now: Millis) -> bool:
     """Whether it would have paused a release of new secrets if that had not failed already."""
     service = place.service
     if not is_untried_with_secrets(state, service, place.ended):
         return False
     crashes = sum(at >= service.since for at in place.replica.failures)
-    return crashes >= CRASHES_WITH_SECRETS or any(task.never_ready for task in place.ended[-1:])
+    is_given_up = crashes >= CRASHES_WITH_SECRETS or (crashes > 0 and is_over(place, now))
+    return is_given_up or any(task.never_ready for task in place.ended[-1:])
 
 
 def _has_run_anew(place: Place) -> bool:

@@ -10,7 +10,7 @@ from controlplane.state.diffs import by_name
 from controlplane.state.former_revisions import last_done
 from controlplane.state.tables import Release, Service, State
 from controlplane.state.undo_refusals import secrets_of
-from orb.data_folders import database_mounts, is_database_image
+from orb.data_folders import database_mounts
 from orb.ids import ServiceKey
 from orb.lifecycle import ReleaseStatus
 from orb.spec import FailureAction
@@ -40,8 +40,7 @@ def is_left_with_new_secrets(state: State, service: Service) -> bool:
     if now.status is not ReleaseStatus.FAILED or now.was_done or not service.stops_first:
         return False
     task = service.spec.task
-    is_database = is_database_image(task.container.image) or database_mounts(task)
-    if not is_database or service.spec.update.failure_action is FailureAction.CONTINUE:
+    if not database_mounts(task) or service.spec.update.failure_action is FailureAction.CONTINUE:
         return False
     good = last_done(state, app, now.number)
     old = by_name(good.spec).get(service.key.service) if good else None

@@ -245,7 +245,7 @@ async def test_an_expired_certificate_replaces_no_valid_one():
         await warnings(server, "shop", rule, OLD[0])
 
 
-@pytest.mark.parametrize("between", [b"", b"\n", b"subject=x\n", b"# -----\n"])
+@pytest.mark.parametrize("between", [b"", b"\n", b"subject=x\n", b"# -----\n", b"# "])
 async def test_a_certificate_that_a_byte_order_mark_hides_is_refused(between):
     mark, rule = b"\xef\xbb\xbf", Ingress(host=HOST, port=80, tls="cert")
     content = mark + PAIR + between + mark + pem.certificates_of(AUTHORITY)

@@ -9,7 +9,16 @@ from controlplane.state.tables import Task
 from orb.contents import FileKind
 from orb.ids import AppKey
 from orb.lifecycle import ReleaseStatus, TaskState
-from orb.spec import FailureAction, ServiceSpec, UpdateConfig, UpdateOrder
+from orb.spec import (
+    FailureAction,
+    Mount,
+    MountKind,
+    RestartCondition,
+    RestartPolicy,
+    ServiceSpec,
+    UpdateConfig,
+    UpdateOrder,
+)
 from orb.work import Report
 from tests.factories import a_grant, a_service_spec, an_app_with_files, with_files
 from tests.reconcilers.settling import Toy, failed, runs_well
@@ -30,9 +39,11 @@ def with_secret(order: UpdateOrder) -> ServiceSpec:
     return with_files(spec, secret)
 
 
-def a_database() -> ServiceSpec:
+def a_database(folder: str = "/var/lib/postgresql/data") -> ServiceSpec:
     db = with_secret(UpdateOrder.STOP_FIRST)
-    return replace(db, task=replace(db.task, container=replace(db.task.container, image="redis")))
+    mount = Mount(kind=MountKind.VOLUME, source="data", target=folder)
+    container = replace(db.task.container, image="postgres", mounts=(mount,))
+    return replace(db, task=replace(db.task, container=container))
 
 
 @pytest.mark.parametrize("order", list(UpdateOrder))
@@ -100,7 +111,7 @@ def test_only_a_database_that_has_never_worked_with_a_secret_leaves_it_in_a_fail
 
     toy, crashed = Toy(behaviour=behaviour), list[Task]()
     set_secret(toy, b"leaked")
-    other = a_database() if is_database else with_secret(UpdateOrder.STOP_FIRST)
+    other = a_database() if is_database else a_database("/backups")
     web = replace(with_secret(UpdateOrder.START_FIRST), name="web")
     toy.do(ApplyApp(environment="default", spec=an_app_with_files(other, web, external=("pass",))))
     toy.run(60, 2_000)
@@ -110,6 +121,23 @@ def test_only_a_database_that_has_never_worked_with_a_secret_leaves_it_in_a_fail
         toy.do(RestartServices(app=AppKey("default", "shop")))
         toy.run(120)
     assert (served(toy), toy.release()[1]) == ([1, revision], ReleaseStatus.FAILED)
+
+
+def test_a_database_without_further_attempts_returns_to_its_secret_in_a_failed_release() -> None:
+    def behaviour(task: Task) -> Report | None:
+        is_slow = task.replica.service == "db" and toy.now - task.created_at < 10_000
+        result = replace(failed(task), state=TaskState.RUNNING) if is_slow else failed(task)
+        return result if task.revision == 2 else None
+
+    toy = Toy(behaviour=behaviour)
+    set_secret(toy, b"good")
+    db = replace(a_database(), restart=RestartPolicy(condition=RestartCondition.NONE))
+    web = replace(with_secret(UpdateOrder.START_FIRST), name="web")
+    toy.do(ApplyApp(environment="default", spec=an_app_with_files(db, web, external=("pass",))))
+    toy.run(60, 2_000)
+    set_secret(toy, b"bad")
+    toy.run(60)
+    assert (served(toy), toy.release()[1]) == ([1, 1], ReleaseStatus.FAILED)
 
 
 def test_a_service_returns_although_its_former_version_failed_to_start_once() -> None:
