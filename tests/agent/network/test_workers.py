@@ -31,8 +31,12 @@ class FakeWorker:
     async def worker(self, _: int) -> Worker:
         return self.state
 
-    async def sessions(self, _: int, __: Sequence[str]) -> Mapping[tuple[str, str], int]:
+    async def sessions(self, _: int, __: Sequence[str] = ()) -> Mapping[tuple[str, str], int]:
         return {(HTTP, "t1"): self.open}
+
+    async def ask(self, commands: Sequence[str]) -> list[str]:
+        """The list of streams, in which none is a tunnel."""
+        return [""] * len(commands)
 
     async def order(self, _: int, orders: Sequence[Order]) -> list[str]:
         self.told += [order.text for order in orders]
