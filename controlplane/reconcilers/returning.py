@@ -85,7 +85,8 @@ def _fails_with_secrets(state: State, place: Place, now: Millis) -> bool:
     if not is_untried_with_secrets(state, service, place.ended):
         return False
     crashes = sum(at >= service.since for at in place.replica.failures)
-    is_given_up = crashes >= CRASHES_WITH_SECRETS or (crashes > 0 and is_over(place, now))
+    was_last = crashes > 0 and not service.spec.restart.window_ms and is_over(place, now)
+    is_given_up = was_last or crashes >= CRASHES_WITH_SECRETS
     return is_given_up or any(task.never_ready for task in place.ended[-1:])
 
 

@@ -7,7 +7,7 @@ import pytest
 from controlplane.state.commands import ApplyApp, RestartServices, SetSecret, UndoRelease
 from controlplane.state.tables import Task
 from orb.contents import FileKind
-from orb.ids import AppKey
+from orb.ids import AppKey, Millis
 from orb.lifecycle import ReleaseStatus, TaskState
 from orb.spec import (
     FailureAction,
@@ -138,6 +138,27 @@ def test_a_database_without_further_attempts_returns_to_its_secret_in_a_failed_r
     set_secret(toy, b"bad")
     toy.run(60)
     assert (served(toy), toy.release()[1]) == ([1, 1], ReleaseStatus.FAILED)
+
+
+def test_a_database_that_waits_for_its_restart_window_keeps_the_new_secret() -> None:
+    def behaviour(task: Task) -> Report | None:
+        if task.revision == 1 or (task.replica.service == "db" and len(crashed) == 2):
+            return None
+        if task.replica.service == "db":
+            if toy.now - task.created_at < 10_000:
+                return replace(failed(task), state=TaskState.RUNNING)
+            crashed.append(task)
+        return failed(task)
+
+    toy, crashed = Toy(behaviour=behaviour), list[Task]()
+    set_secret(toy, b"revoked")
+    db = replace(a_database(), restart=RestartPolicy(attempts_max=1, window_ms=Millis(60_000)))
+    web = replace(with_secret(UpdateOrder.START_FIRST), name="web")
+    toy.do(ApplyApp(environment="default", spec=an_app_with_files(db, web, external=("pass",))))
+    toy.run(60, 2_000)
+    set_secret(toy, b"new")
+    toy.run(180, 1_000)
+    assert (served(toy), toy.release()[1]) == ([1, 2], ReleaseStatus.FAILED)
 
 
 def test_a_service_returns_although_its_former_version_failed_to_start_once() -> None:
