@@ -263,3 +263,14 @@ async def test_a_certificate_also_expires_while_nothing_is_written_to_the_log(is
     server.toy.now = Millis(SPAN.not_after + 1)
     with pytest.raises(Conflict, match="would replace the valid one"):
         await (stored(server, PAIR) if is_stored else warnings(server, "shop", rule, PAIR))
+
+
+async def test_an_expired_certificate_that_the_app_has_already_holds_up_no_change():
+    server = Server(Real(nodes=1))
+    contents = {"cert": PAIR, "old": OLD[0]}
+    secrets = tuple(SecretSpec(name=name, digest=digest_of(one)) for name, one in contents.items())
+    for port in (80, 81):
+        rules = (Ingress(host=HOST, port=port, path=f"/{name}", tls=name) for name in contents)
+        spec = to_message(shop(*rules, secrets=secrets), types_pb2.AppSpec)
+        request = pb.ApplyRequest(spec=spec, contents=contents.values())
+        assert (await Changes(server, server, SystemClock()).apply(request, "ann", "")).changed

@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from controlplane.dispatcher.checks import (
+    BUSY_MAX,
     FACTS_BYTES_MAX,
     FOLDERS_MAX,
     PATH_CHARACTERS_MAX,
@@ -181,3 +182,11 @@ def test_ports_lead_only_to_containers_in_the_blocks_of_the_node() -> None:
 def test_a_password_from_an_older_agent_is_not_stored() -> None:
     report = replace(a_report(1), message='exec: "app --password=hunter2": not found')
     assert checked_report(report).message == 'exec: "app --password=***": not found'
+
+
+@pytest.mark.parametrize("name", ["busy", "requests", "upgraded"])
+def test_each_list_of_departing_tasks_has_a_limit(name: str) -> None:
+    most = Seen(**{name: (1,) * BUSY_MAX})
+    assert checked_seen(most, 0) == most
+    with pytest.raises(InvalidInput, match="too large"):
+        checked_seen(Seen(**{name: (1,) * (BUSY_MAX + 1)}), 0)

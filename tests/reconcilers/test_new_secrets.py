@@ -5,9 +5,10 @@ from dataclasses import replace
 import pytest
 
 from controlplane.state.commands import ApplyApp, RestartServices, SetSecret, UndoRelease
+from controlplane.state.new_secrets import is_left_with_new_secrets
 from controlplane.state.tables import Task
 from orb.contents import FileKind
-from orb.ids import AppKey, Millis
+from orb.ids import AppKey, Millis, ServiceKey
 from orb.lifecycle import ReleaseStatus, TaskState
 from orb.spec import (
     FailureAction,
@@ -282,3 +283,23 @@ def test_late_crashes_name_the_secret_and_the_way_out(order: UpdateOrder, second
     set_secret(toy, b"good")
     toy.run(90, 2_000)
     assert (served(toy), toy.release()) == ([3] * 3, (3, ReleaseStatus.DONE, ""))
+
+
+@pytest.mark.parametrize(
+    ("image", "was_done", "is_left"),
+    [("postgres", False, True), ("postgres", True, False), ("postgres:18", False, False)],
+)
+def test_a_database_is_not_left_with_new_secrets_after_success_or_with_a_new_image(
+    image: str, *, was_done: bool, is_left: bool
+) -> None:
+    toy, db, shop = Toy(), a_database(), AppKey("default", "shop")
+    set_secret(toy, b"good")
+    toy.do(ApplyApp(environment="default", spec=an_app_with_files(db, external=("pass",))))
+    toy.run(60, 2_000)
+    set_secret(toy, b"new")
+    db = replace(db, task=replace(db.task, container=replace(db.task.container, image=image)))
+    toy.do(ApplyApp(environment="default", spec=an_app_with_files(db, external=("pass",))))
+    kept, number = toy.state.releases[shop], toy.state.apps[shop].release
+    kept[number] = replace(kept[number], status=ReleaseStatus.FAILED, was_done=was_done)
+    service = toy.state.services[ServiceKey(*shop, "db")]
+    assert is_left_with_new_secrets(toy.state, service) is is_left

@@ -11,13 +11,14 @@ from orb.lifecycle import Availability, ReleaseStatus, TaskState
 from orb.spec import (
     FailureAction,
     Healthcheck,
+    Mount,
     RestartCondition,
     RestartPolicy,
     UpdateConfig,
     UpdateOrder,
 )
 from orb.work import Report
-from tests.factories import a_service_spec, an_app_with_files
+from tests.factories import a_service_spec, a_volume, an_app_with_files
 from tests.reconcilers.settling import failed
 from tests.reconcilers.test_joiners import Real
 from tests.reconcilers.test_new_secrets import a_database, served, set_secret, with_secret
@@ -58,16 +59,21 @@ def web_crashes_and_others_hang(task: Task, since: int) -> Report:
     )
 
 
-def test_a_pause_gives_up_a_hung_replica_also_after_a_release_in_between() -> None:
+@pytest.mark.parametrize(("mounts", "ready"), [((), [1, 2]), ((a_volume(),), [2])])
+def test_after_a_release_in_between_a_pause_gives_up_a_hung_replica_unless_it_has_data(
+    mounts: tuple[Mount, ...], ready: list[int]
+) -> None:
     toy, pauses = Real(), UpdateConfig(failure_action=FailureAction.PAUSE)
     toy.behaviour = lambda task: web_crashes_and_others_hang(task, since=3)
     for image, seconds in (("v1", 60), ("v2", 14), ("v3", 60)):
         api = a_service_spec("api", replicas=1, image=image, update=STOPS_FIRST)
+        container = replace(api.task.container, mounts=mounts)
+        api = replace(api, task=replace(api.task, container=container))
         toy.apply_app(api, a_service_spec("web", replicas=1, image=image, update=pauses))
         toy.run(seconds, 2_000)
     assert served(toy) == [2]
     toy.run(900, 30_000)
-    assert (served(toy), toy.release()[1]) == ([1, 2], ReleaseStatus.PAUSED)
+    assert (served(toy), toy.release()[1]) == (ready, ReleaseStatus.PAUSED)
 
 
 @pytest.mark.parametrize(
