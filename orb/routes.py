@@ -260,5 +260,5 @@ class Seen:
     waited for. If an agent leaves it empty while *settled* is behind, *settled* alone decides."""
     requests: tuple[TaskId, ...] = ()
     """Those of *busy* that answer HTTP; the others have connections of other protocols."""
-    upgraded: tuple[TaskId, ...] = ()
-    """Those of *requests* that are known to have only upgraded connections, such as WebSockets."""
+    endless: tuple[TaskId, ...] = ()
+    """Those of *requests* that are known to have only endless streams, such as WebSockets."""

@@ -55,8 +55,8 @@ class Answering(NamedTuple):
     """The departing tasks that answer HTTP requests."""
 
     tasks: frozenset[TaskId] = frozenset()
-    upgraded: frozenset[TaskId] = frozenset()
-    """Those of them that are known to have only upgraded connections, such as WebSockets."""
+    endless: frozenset[TaskId] = frozenset()
+    """Those of them that are known to have only endless streams, such as WebSockets."""
 
 
 class Proxy(Protocol):

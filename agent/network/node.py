@@ -380,7 +380,7 @@ class NodeNetwork:
             troubles=(*problems.of_proxy(proxy), *self._found)[:TROUBLES_MAX],
             busy=busy,
             requests=tuple(task for task in busy if task in proxy.answering.tasks),
-            upgraded=tuple(task for task in busy if task in proxy.answering.upgraded),
+            endless=tuple(task for task in busy if task in proxy.answering.endless),
         )
         if seen != self._seen:
             self._seen = seen

@@ -139,7 +139,7 @@ def _is_in(address: str, blocks: Sequence[str]) -> bool:
 def checked_seen(seen: Seen, newest: int) -> Seen:
     """The routes that a proxy has applied, with long messages cut. A version above *newest* comes
     from another cluster and is ignored. Raises InvalidInput."""
-    busy = max(map(len, (seen.busy, seen.requests, seen.upgraded)))
+    busy = max(map(len, (seen.busy, seen.requests, seen.endless)))
     if len(seen.troubles) > TROUBLES_MAX or busy > BUSY_MAX:
         raise InvalidInput("the report of the proxy is too large")
     if any(len(name) > NAME_CHARACTERS_MAX for one in seen.troubles for name in one.service):

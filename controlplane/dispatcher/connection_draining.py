@@ -29,8 +29,8 @@ REQUESTS_MS_MAX: Final = Millis(600_000)
 already serves. Connections of other protocols may never end: they get only the grace period, as do
 requests while another task waits for the room, or a dependency for its own stop."""
 ALONE_MS_MAX: Final = Millis(2_000)
-"""How long WebSockets and connections of other protocols may last if no other task of the service
-takes new ones. They do not end by themselves, and all other clients would wait for them too."""
+"""How long endless streams and connections of other protocols may last if no other task of the
+service takes new ones. They do not end by themselves, and all other clients would wait for them."""
 CHANGES_MAX: Final = 1_000
 """Versions whose time is remembered; a proxy that is further behind is late since the oldest."""
 
@@ -317,9 +317,9 @@ class _Settled:
         self._busy = frozenset(task for seen in said for task in seen.busy)
         self.requests = frozenset(task for seen in said for task in seen.requests)
         self.finite = frozenset(
-            task for seen in said for task in {*seen.requests}.difference(seen.upgraded)
+            task for seen in said for task in {*seen.requests}.difference(seen.endless)
         )
-        """The tasks with requests other than upgraded connections."""
+        """The tasks with requests other than endless streams."""
         coarse = (seen.settled for seen in said if not seen.busy)
         self._settled = min(coarse, default=None)
 

@@ -1299,20 +1299,20 @@ class Traffic(_message.Message):
     def __init__(self, service: _Optional[_Union[ServiceKey, _Mapping]] = ..., revision: _Optional[int] = ..., requests: _Optional[int] = ..., errors: _Optional[int] = ..., latency_ms: _Optional[_Iterable[int]] = ..., sessions: _Optional[int] = ..., attempts: _Optional[int] = ..., dropped: _Optional[int] = ..., hung: _Optional[int] = ..., expired_ms: _Optional[_Iterable[int]] = ..., cancelled: _Optional[int] = ..., retried_ms: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class Seen(_message.Message):
-    __slots__ = ("version", "settled", "troubles", "busy", "requests", "upgraded")
+    __slots__ = ("version", "settled", "troubles", "busy", "requests", "endless")
     VERSION_FIELD_NUMBER: _ClassVar[int]
     SETTLED_FIELD_NUMBER: _ClassVar[int]
     TROUBLES_FIELD_NUMBER: _ClassVar[int]
     BUSY_FIELD_NUMBER: _ClassVar[int]
     REQUESTS_FIELD_NUMBER: _ClassVar[int]
-    UPGRADED_FIELD_NUMBER: _ClassVar[int]
+    ENDLESS_FIELD_NUMBER: _ClassVar[int]
     version: int
     settled: int
     troubles: _containers.RepeatedCompositeFieldContainer[Trouble]
     busy: _containers.RepeatedScalarFieldContainer[int]
     requests: _containers.RepeatedScalarFieldContainer[int]
-    upgraded: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, version: _Optional[int] = ..., settled: _Optional[int] = ..., troubles: _Optional[_Iterable[_Union[Trouble, _Mapping]]] = ..., busy: _Optional[_Iterable[int]] = ..., requests: _Optional[_Iterable[int]] = ..., upgraded: _Optional[_Iterable[int]] = ...) -> None: ...
+    endless: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, version: _Optional[int] = ..., settled: _Optional[int] = ..., troubles: _Optional[_Iterable[_Union[Trouble, _Mapping]]] = ..., busy: _Optional[_Iterable[int]] = ..., requests: _Optional[_Iterable[int]] = ..., endless: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class Usage(_message.Message):
     __slots__ = ("milli_cpus", "memory_bytes", "disk_bytes", "tasks", "trouble", "lan_addresses", "shut_in")

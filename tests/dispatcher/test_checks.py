@@ -184,7 +184,7 @@ def test_a_password_from_an_older_agent_is_not_stored() -> None:
     assert checked_report(report).message == 'exec: "app --password=***": not found'
 
 
-@pytest.mark.parametrize("name", ["busy", "requests", "upgraded"])
+@pytest.mark.parametrize("name", ["busy", "requests", "endless"])
 def test_each_list_of_departing_tasks_has_a_limit(name: str) -> None:
     most = Seen(**{name: (1,) * BUSY_MAX})
     assert checked_seen(most, 0) == most

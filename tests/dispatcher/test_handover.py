@@ -402,7 +402,7 @@ def test_other_clients_of_a_database_do_not_wait_until_its_connections_end() -> 
 
 def with_websocket(scene: Scene, node: str) -> None:
     one = (TaskId(1),)
-    said = Seen(version=scene.state.index, settled=100, busy=one, requests=one, upgraded=one)
+    said = Seen(version=scene.state.index, settled=100, busy=one, requests=one, endless=one)
     scene.handover.heard(NodeName(node), said)
 
 

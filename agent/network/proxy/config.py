@@ -9,6 +9,7 @@ from agent.network.parts import NOBODY, POOL_BEFORE_3
 from agent.network.proxy import (
     capacity,
     dropped_requests,
+    endless_streams,
     grpc_calls,
     half_closed,
     late_requests,
@@ -110,7 +111,7 @@ def config_text(layout: Layout, setting: Setting) -> str:
     """The complete configuration file."""
     held = list(layout.backends.values()) if setting.can_hold else []
     lines = [*_global(setting, layout), *(hold.loaded(setting.limits) if held else ())]
-    lines += [*_defaults(setting, layout.network), *hold.NAMED, *_IDLE]
+    lines += [*_defaults(setting, layout.network), *hold.NAMED, *_IDLE, *endless_streams.FEED_TABLE]
     total = capacity.total(layout, setting.connections_max)
     for frontend in layout.frontends:
         lines += _frontend(frontend, layout, setting, total)
@@ -340,7 +341,7 @@ def _backend(
         yield "    http-request set-var(txn.began) date(0,us)"
         yield "    http-after-response set-var(txn.status) status"
         yield "    http-after-response set-var(txn.took) date(0,us),sub(txn.began)"
-        yield from limit_rules
+        yield from (*endless_streams.FEED_RULES, *limit_rules)
         yield from (*grpc_calls.RULES, _WITHOUT_TLS, *_WITHOUT_OFFERS) if backend.has_calls else ()
         yield f"    http-request set-header Connection close if {_ALONE}"
         # The target may be closing a reused connection.

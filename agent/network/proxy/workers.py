@@ -13,9 +13,9 @@ from agent.network.layout import TCP_END, Layout, task_of
 from agent.network.proxy import changes
 from agent.network.proxy.busy_servers import Key, read_rows
 from agent.network.proxy.changes import Worker
+from agent.network.proxy.endless_streams import only_endless
 from agent.network.proxy.process import HaproxyProcess
 from agent.network.proxy.socket import Processes
-from agent.network.proxy.tunnels import only_tunnels
 from orb.clock import Clock
 from orb.ids import TaskId
 from orb.logs import Logger
@@ -122,9 +122,9 @@ class Workers:
             http = {key for key in used if not key[0].endswith(TCP_END)}
             # The list of streams is long, and only clients without another server gain from it.
             last = [key for key in http if not self._has_servers(key[0])]
-            tunnels = await only_tunnels(self._process.socket, pid, last)
+            endless = await only_endless(self._process.socket, pid, last)
             answering.update(task_of(server) for _, server in http)
-            plain.update(task_of(server) for _, server in http - tunnels)
+            plain.update(task_of(server) for _, server in http - endless)
         self.answering = Answering(frozenset(answering), frozenset(answering - plain))
         await self._delete_idle(processes, found)
         return found

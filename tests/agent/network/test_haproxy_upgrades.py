@@ -155,6 +155,8 @@ def test_a_websocket_uses_http1_on_a_connection_from_before_a_reload(tmp_path: P
     with_bench(tmp_path, story)
 
 
+EVENTS = b"HTTP/1.1 200 OK\r\nContent-Type: Text/Event-Stream; charset=utf-8\r\n"
+CHUNKED = b"Transfer-Encoding: chunked\r\n\r\n1\r\n:\r\n"
 OPEN_REQUESTS = {
     "long poll": ("GET", "Accept: */*", b""),
     "download": ("GET", "Accept: */*", b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\npart"),
@@ -162,21 +164,33 @@ OPEN_REQUESTS = {
     "upload": ("POST", "Content-Length: 9", b""),
     "upload that may continue": ("POST", "Content-Length: 9", b"HTTP/1.1 100 Continue\r\n\r\n"),
     "WebSocket without an answer": ("GET", f"Connection: Upgrade\r\n{WEBSOCKET}", b""),
+    "events in answer to a POST": ("POST", "Content-Length: 0", EVENTS + CHUNKED),
+    "events with a length": ("GET", "Accept: */*", EVENTS + b"Content-Length: 9\r\n\r\npart"),
 }
+UPGRADE = f"Connection: Upgrade\r\n{WEBSOCKET}"
+PICTURES = b"HTTP/1.1 200 OK\r\nContent-Type: multipart/x-mixed-replace; boundary=a\r\n"
+ENDLESS = {
+    "WebSocket": (UPGRADE, ACCEPTED),
+    "events": ("Accept: text/event-stream", EVENTS + CHUNKED),
+    "events until the connection closes": ("Accept: */*", EVENTS + b"\r\ndata: 1\n\n"),
+    "pictures of a camera": ("Accept: */*", PICTURES + CHUNKED),
+}
+PAIRS = [*(("WebSocket", kind) for kind in OPEN_REQUESTS), *((one, "download") for one in ENDLESS)]
 
 
-@pytest.mark.parametrize("kind", OPEN_REQUESTS)
+@pytest.mark.parametrize(("stream", "kind"), sorted(set(PAIRS)))
 @pytest.mark.parametrize("reloads", [False, True])
-def test_the_last_task_counts_as_upgraded_once_only_websockets_are_open(
-    tmp_path: Path, kind: str, *, reloads: bool
+def test_the_last_task_counts_as_endless_once_only_such_streams_are_open(
+    tmp_path: Path, stream: str, kind: str, *, reloads: bool
 ) -> None:
     method, headers, reply = OPEN_REQUESTS[kind]
+    wish, beginning = ENDLESS[stream]
     arrived, may_end = asyncio.Event(), asyncio.Event()
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with suppress(asyncio.IncompleteReadError, ConnectionError):
             if b"/chat" in await reader.readuntil(b"\r\n\r\n"):
-                writer.write(ACCEPTED)
+                writer.write(beginning)
                 await reader.read()
             else:
                 writer.write(reply)
@@ -195,9 +209,8 @@ def test_the_last_task_counts_as_upgraded_once_only_websockets_are_open(
         with closing(await start_server(serve, HERE, bench.target)):
             await proxy.put(bench.layout(1))
             answers, chat = await asyncio.open_connection(HERE, bench.port)
-            upgrade = f"Host: x\r\nConnection: Upgrade\r\n{WEBSOCKET}"
-            chat.write(f"GET /chat HTTP/1.1\r\n{upgrade}\r\n\r\n".encode())
-            assert b" 101 " in await answers.readline()
+            chat.write(f"GET /chat HTTP/1.1\r\nHost: x\r\n{wish}\r\n\r\n".encode())
+            assert beginning.startswith(await answers.readline())
             if reloads:
                 await proxy.put(bench.layout(1, others=1))
             _, other = await asyncio.open_connection(HERE, bench.port)

@@ -6,9 +6,9 @@ from agent.network.base import Attempts
 from agent.network.layout import Place
 from agent.network.proxy.busy_servers import Row, read_rows
 from agent.network.proxy.changes import Known
+from agent.network.proxy.endless_streams import read_streams
 from agent.network.proxy.open_requests import read_attempts, read_waiting
 from agent.network.proxy.socket import Processes, read_processes, read_servers, read_sessions
-from agent.network.proxy.tunnels import read_streams
 
 WEB = "default.shop.web.80"
 

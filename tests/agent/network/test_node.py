@@ -176,10 +176,10 @@ def test_the_leader_hears_which_departing_tasks_have_only_websockets() -> None:
         one, two, three = map(TaskId, (1, 2, 3))
         await bench.take(7, 1, 2, 3)
         bench.proxy.under_way = {one: 1, two: 1, three: 1}
-        bench.proxy.answering = Answering(frozenset({one, two}), upgraded=frozenset({two}))
+        bench.proxy.answering = Answering(frozenset({one, two}), endless=frozenset({two}))
         await bench.take(8)
         assert bench.network.news() == Seen(
-            version=8, settled=7, busy=(one, two, three), requests=(one, two), upgraded=(two,)
+            version=8, settled=7, busy=(one, two, three), requests=(one, two), endless=(two,)
         )
 
     with_bench(story)
