@@ -350,7 +350,8 @@ class Server(Elections, Founding, Receiver, Reads, Purge, LostFiles):
         """The leader reports that this server was removed."""
         news = message.term >= self.term and message.index >= self.config_index
         # A server that waits to be added also receives news about the former owner of its name.
-        if news and peer != self.name and self.config:
+        # Nobody can remove the only member: the sender has been recovered too.
+        if news and peer != self.name and self.config.keys() - {self.name}:
             self._leave()
 
     def on_stranger(self, message: Stranger) -> None:

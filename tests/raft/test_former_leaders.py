@@ -7,7 +7,7 @@ import pytest
 
 from controlplane.raft.core import RaftState
 from controlplane.raft.founding import go_on_alone
-from controlplane.raft.messages import SnapshotChunk
+from controlplane.raft.messages import Removed, SnapshotChunk
 from controlplane.raft.snapshots import MemberRecord
 from tests.raft.ledger import Ledger
 from tests.raft.simdisk import PowerCut
@@ -173,3 +173,17 @@ def test_after_an_interrupted_recovery_the_log_knows_the_folder(operations: int)
 
     assert host.server is not None
     assert host.server.config["s1"].identity == host.server.identity
+
+
+def test_of_two_recovered_servers_neither_removes_the_other() -> None:
+    """Their terms are random, so the one with the newest data could be told to empty its folder."""
+    world, host = stopped_cluster()
+    recover(host)
+    start_apart(host)
+    world.run(15.0)
+    server = host.server
+    assert server is not None
+
+    server.receive("s2", "", Removed(server.term + 1, server.config_index))
+
+    assert (server.removed, server.state) == (False, RaftState.LEADER)
