@@ -74,7 +74,8 @@ class Pass:
 
     def _settle_in_left_room(self, request: PlacementRequest) -> int:
         """Like `_settle`, with the room that removed services have left for it."""
-        left = self.reservations.release(self.reservations.left_for(request))
+        left = self.reservations.left_for(request)
+        left = self.reservations.release([*left, *self.reservations.behind(left)])
         if not left:
             return self._settle_beside_spared(request)
         self._forget_refusals()

@@ -4,6 +4,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from controlplane.scheduler.candidates import Candidates
+from controlplane.scheduler.coming_tasks import coming
 from controlplane.scheduler.foreign_data import ForeignData
 from controlplane.scheduler.gains import gains
 from controlplane.scheduler.moved_data import await_reports
@@ -11,7 +12,7 @@ from controlplane.scheduler.new_volumes import NewVolumes
 from controlplane.scheduler.one_pass import Pass
 from controlplane.scheduler.pending import placement_requests
 from controlplane.scheduler.placement_request import Demands, PlacementRequest
-from controlplane.scheduler.reservations import Reservations, coming
+from controlplane.scheduler.reservations import Reservations
 from controlplane.scheduler.room import Room
 from controlplane.scheduler.serving_half import ServingHalves
 from controlplane.scheduler.shared_data import hold_back_writers

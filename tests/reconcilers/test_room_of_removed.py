@@ -283,3 +283,16 @@ def test_its_only_replica_does_return():
     blog(toy, service("api", 30))
     toy.run(20)
     assert serving(toy) == ["api", "pg", "site"]
+
+
+def test_a_task_of_another_app_that_waits_for_the_room_does_not_keep_the_release_out():
+    """Room is reserved for that task too, so each would wait for the other."""
+    api = service("api", 10)
+    toy = cluster(service("old", 40, mounts=(a_volume(),)))
+    blog(toy, api)
+    toy.apply_app(service("new", 70, mounts=(a_volume(),)))
+    toy.run(10)
+    blog(toy, api, joining("side", "api", replicas=1, needs=some_resources(cpus=40)))
+    toy.apply_app(service("new", 40, mounts=(a_volume(),)))
+    toy.run(20)
+    assert serving(toy) == ["api", "new"]

@@ -5,8 +5,8 @@ import cProfile
 import pytest
 
 from controlplane.reconcilers import decide
+from controlplane.scheduler.coming_tasks import coming
 from controlplane.scheduler.placement_request import Demands
-from controlplane.scheduler.reservations import coming
 from controlplane.state.view import View
 from tests.reconcilers.settling import Toy
 from tests.reconcilers.sidecar_histories import Version

@@ -9,9 +9,9 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import chain
 
 from controlplane.scheduler.affinity import has_served
+from controlplane.scheduler.coming_tasks import coming
 from controlplane.scheduler.gains import is_moving
 from controlplane.scheduler.placement_request import Demands
-from controlplane.scheduler.reservations import coming
 from controlplane.scheduler.spread import Crowd, Spread, Where, spread_over, where
 from controlplane.state import colocation
 from controlplane.state.finishing import may_still_finish
