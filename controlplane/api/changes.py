@@ -30,7 +30,6 @@ from controlplane.api.one_time_work import (
     warnings_of_completed_work,
     warnings_of_stopped_work,
 )
-from controlplane.api.other_names import notes_on_other_names, warnings_of_other_names
 from controlplane.api.outside_volumes import (
     meets_outside_data,
     notes_on_outside_volumes,
@@ -49,6 +48,7 @@ from controlplane.api.requests import (
     undo_command,
 )
 from controlplane.api.retries import Numbered, Warnings, check_numbered, first_answer, is_stored
+from controlplane.api.secret_certificates import notes_on_certificates, warnings_of_certificates
 from controlplane.api.setup_steps import warnings_of_early_steps
 from controlplane.api.shared_storage import Turns
 from controlplane.api.sidecar_folders import may_leave_folders, notes_on_sidecar_folders
@@ -141,7 +141,7 @@ class Changes:
             self._warnings.add(request, notes)  # the caller may give up while the release is made
             reply = await self._released(state, app, command, request, author, trace)
         if reply.changed:
-            notes += notes_on_other_names(state, app)
+            notes += notes_on_certificates(state, app)
             self._warnings.add(request, notes)
         if before is not None:  # only now: the checks above must not grow old
             course = await rehearsed_in_time(before, command, app, look.now)
@@ -173,7 +173,7 @@ class Changes:
         async with self._turns.lock:
             await checks.check_undo(state, command)
             reply = await self._released(state, command.app, command, request, author, trace)
-        notes = notes_on_other_names(state, command.app) if reply.changed else ()
+        notes = notes_on_certificates(state, command.app) if reply.changed else ()
         self._warnings.add(request, notes)
         reply.changes.extend(notes)
         return reply
@@ -230,7 +230,7 @@ class Changes:
         warnings = tuple(warnings_of_waiting_versions(look.state, environment, request.name))
         warnings += tuple(warnings_of_old_tasks(look.state, environment, request.name))
         warnings += tuple(warnings_of_completed_work(look.state, command))
-        warnings += tuple(warnings_of_other_names(look.state, command, look.now))
+        warnings += tuple(warnings_of_certificates(look.state, command, look.now))
         if request.spare_work:
             check_no_work_stops(look.state, command)
             warnings += warnings_of_stopped_work(look.state, command)

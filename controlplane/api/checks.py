@@ -15,9 +15,9 @@ from controlplane.api.environments import check_trust
 from controlplane.api.fixed_homes import check_fixed_homes
 from controlplane.api.kept_writers import check_kept_writers
 from controlplane.api.look import Look
-from controlplane.api.other_names import check_not_expired, check_other_sites
 from controlplane.api.overlaps.judge import check_overlaps
 from controlplane.api.requests import app_named
+from controlplane.api.secret_certificates import check_not_expired, check_other_sites
 from controlplane.api.successors import check_successors
 from controlplane.certificates.web import off_the_loop
 from controlplane.proposer import not_yet

@@ -19,10 +19,10 @@ from controlplane.api.former_images import check_former_images
 from controlplane.api.given_up_data import given_up, warnings_of_return
 from controlplane.api.kept_settings import with_kept_settings
 from controlplane.api.majorities import risks_of_change, warnings_of
-from controlplane.api.other_names import notes_on_other_names
 from controlplane.api.outside_volumes import notes_on_outside_volumes
 from controlplane.api.replaced_data import notes_on_other_apps, notes_on_replaced_data
 from controlplane.api.requests import app_named, apply_command, undo_command
+from controlplane.api.secret_certificates import notes_on_certificates
 from controlplane.api.setup_steps import warnings_of_early_steps
 from controlplane.api.sidecar_folders import notes_on_sidecar_folders
 from controlplane.api.spec_notes import notes_on_spec
@@ -124,7 +124,7 @@ def _rehearse(
     if view.changed and (made := releases.current(course.after, app)) is not None:
         warnings = (*warnings, *notes_on_replaced_data(state, app, made.spec))
         warnings = (*warnings, *notes_on_unchecked_ports(state, app, made.spec))
-        warnings = (*warnings, *notes_on_other_names(course.after, app))
+        warnings = (*warnings, *notes_on_certificates(course.after, app))
     notes = notes_on_outside_volumes(course, command.spec) if isinstance(command, ApplyApp) else ()
     return replace(view, changes=(*view.changes, *warnings), notes=(*view.notes, *notes))
 

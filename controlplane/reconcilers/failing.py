@@ -5,6 +5,7 @@ from typing import Final, NamedTuple
 from controlplane.reconcilers import slow_dependencies
 from controlplane.reconcilers.quitting import ends_unlike_before
 from controlplane.reconcilers.replica_tasks import (
+    FAILURES_OF_A_RELEASE_MAX,
     Place,
     has_completed,
     has_failed,
@@ -29,9 +30,6 @@ from orb.lifecycle import ReleaseStatus
 from orb.one_time_work import is_asked_for_health
 from orb.sidecars import scaled_with
 from orb.spec import FailureAction
-
-FAILURES_OF_A_RELEASE_MAX: Final = 3
-"""A replica has failed after this many failures."""
 
 RELAPSES: Final = 3
 """Consecutive tasks of a replica that fail after the monitoring period: a relapse."""

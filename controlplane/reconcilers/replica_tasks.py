@@ -36,6 +36,8 @@ from orb.ids import Millis, NodeName, ReplicaKey, TaskId
 from orb.lifecycle import RUN, TaskState
 from orb.spec import Healthcheck, PublishMode, TaskSpec
 
+FAILURES_OF_A_RELEASE_MAX: Final = 3
+"""A replica has failed after this many failures."""
 BACKOFF_DOUBLINGS_MAX: Final = 16
 """After this many doublings, the back-off does not grow any more."""
 

@@ -6,6 +6,7 @@ from typing import Final
 
 from controlplane.reconcilers.quitting import ends_unlike_before
 from controlplane.reconcilers.replica_tasks import (
+    FAILURES_OF_A_RELEASE_MAX,
     Place,
     has_completed,
     has_only_asked,
@@ -32,8 +33,6 @@ from orb.sidecars import is_autoscaled
 
 TRIES: Final = 2
 """An old revision that failed this often in a row before it was ready makes way for the new."""
-CRASHES_WITH_SECRETS: Final = 3
-"""As many as fail a release."""
 WAKES_MS: Final = Millis(10_000)
 """How long the new version of a service that slept may start before the old one does too."""
 
@@ -86,7 +85,7 @@ def _fails_with_secrets(state: State, place: Place, now: Millis) -> bool:
         return False
     crashes = sum(at >= service.since for at in place.replica.failures)
     was_last = crashes > 0 and not service.spec.restart.window_ms and is_over(place, now)
-    is_given_up = was_last or crashes >= CRASHES_WITH_SECRETS
+    is_given_up = was_last or crashes >= FAILURES_OF_A_RELEASE_MAX
     return is_given_up or any(task.never_ready for task in place.ended[-1:])
 
 

@@ -8,12 +8,16 @@ from controlplane.reconcilers.allowed_time import allowed_ms
 from controlplane.reconcilers.deadlines import NEW_LEADER_WAITS_MS
 from controlplane.reconcilers.dependencies import unmet
 from controlplane.reconcilers.failing import (
-    FAILURES_OF_A_RELEASE_MAX,
     has_just_run_long,
     why_failed,
 )
 from controlplane.reconcilers.quitting import ends_unlike_before
-from controlplane.reconcilers.replica_tasks import Place, has_failed, is_over
+from controlplane.reconcilers.replica_tasks import (
+    FAILURES_OF_A_RELEASE_MAX,
+    Place,
+    has_failed,
+    is_over,
+)
 from controlplane.reconcilers.steps import size
 from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.updated import watch_ms

@@ -6,8 +6,8 @@ from dataclasses import replace
 import pytest
 
 from controlplane.api.changes import Changes
-from controlplane.api.other_names import notes_on_other_names
 from controlplane.api.plan import Plans
+from controlplane.api.secret_certificates import notes_on_certificates
 from controlplane.state.own_commands import MarkCertificates, PutCertificate
 from orb import pem
 from orb.clock import SystemClock
@@ -85,7 +85,7 @@ def test_the_warning_reads_no_key():
     """Twenty RSA keys would stop the event loop for seconds, and the leader be replaced."""
     chain = pem.certificates_of(PAIR)
     state = a_state(shop(BETA, secrets=(SecretSpec(name="cert", digest=digest_of(chain)),)), chain)
-    assert notes_on_other_names(state, WEB.owner) == (WARNING,)
+    assert notes_on_certificates(state, WEB.owner) == (WARNING,)
 
 
 async def stored(server, content, name="cert"):
@@ -212,7 +212,7 @@ async def test_a_path_is_not_told_to_change_the_secret_of_the_site():
     server = Server(Real(nodes=1))
     await warnings(server, "shop", replace(SITE, tls="cert"), PRIVATE)
     await warnings(server, "beta", replace(SITE, path="/b"), PAIR, "staging")
-    assert notes_on_other_names(server.toy.state, AppKey("staging", "beta")) == ()
+    assert notes_on_certificates(server.toy.state, AppKey("staging", "beta")) == ()
 
 
 YEAR_MS = 365 * 86_400_000

@@ -28,7 +28,7 @@ _Rules = list[tuple[ServiceKey, Ingress]]
 _Uses = list[tuple[str, str, pem.Chain]]
 
 
-def notes_on_other_names(state: State, app: AppKey) -> tuple[str, ...]:
+def notes_on_certificates(state: State, app: AppKey) -> tuple[str, ...]:
     """A warning for each uncovered host and each faulty chain of the app, after a release."""
     if (now := releases.current(state, app)) is None:
         return ()
@@ -41,7 +41,7 @@ def notes_on_other_names(state: State, app: AppKey) -> tuple[str, ...]:
     return tuple(f"warning: {note}" for note in notes)
 
 
-def warnings_of_other_names(state: State, command: SetSecret, now: int) -> Iterator[str]:
+def warnings_of_certificates(state: State, command: SetSecret, now: int) -> Iterator[str]:
     """The same warnings for the new content of a stored secret. Raises Conflict like
     `check_other_sites` and `check_not_expired`."""
     stored = state.secrets.get((command.environment, command.name))
