@@ -28,6 +28,7 @@ from cli.image_choice import (
 from cli.image_push import send_image
 from cli.image_questions import ask, ask_registries, in_private_registries
 from cli.missing_images import refuse_missing
+from cli.moved_tags import with_moved_tag
 from cli.older_servers import check_supported
 from cli.queries import ImageAnswer, ImageQuestion
 from cli.screen import note
@@ -204,7 +205,12 @@ async def _find(
     answers = dict(zip(asked, await ask(client, environment, asked) if asked else (), strict=True))
     missing = {each: f"{here.why}; {one.why}" for each, one in answers.items() if not one.pin}
     refuse_missing(missing, services, loaded)
-    return found | await _checked_copies(client, environment, answers, running, here)
+    found |= await _checked_copies(client, environment, answers, running, here)
+    for question, pin in found.items():
+        users = [one for one in loaded.app.services if one.name in services[question]]
+        choose = partial(with_moved_tag, question, pin, users, running, here.has_asked_for)
+        found[question] = await asyncio.to_thread(choose)
+    return found
 
 
 async def _running(client: Client, environment: str, app: str) -> _Running:
@@ -328,6 +334,11 @@ class _Here:
     def is_final(self, question: ImageQuestion, pin: Pin) -> bool:
         """Whether the command asks for this very image, so that no registry may replace it."""
         return self._is_required(question.image) or pin.digest in self._built.names.values()
+
+    def has_asked_for(self, question: ImageQuestion, pin: Pin) -> bool:
+        """Whether the manifest builds the image, or this machine has it, as after a pull."""
+        own = pin if self.builds(question) or self.is_final(question, pin) else self.find(question)
+        return own is not None and own.is_same(pin.digest)
 
     def _is_required(self, image: str) -> bool:
         return self._from_here or normal_name(image) in self._built.names

@@ -414,7 +414,14 @@ def test_a_private_image_whose_id_is_its_digest_is_updated_by_its_registry(
 
 @pytest.mark.parametrize("name", ["reg.example/app", "postgres"])
 @pytest.mark.parametrize(
-    "case", [("missing", "", "a"), ("missing", "a", "a"), ("missing", "b", "b"), ("never", "", "a")]
+    "case",
+    [
+        ("''", "", "a"),
+        ("''", "a", "a"),
+        ("''", "b", "b"),
+        ("missing", "b", "a"),
+        ("never", "", "a"),
+    ],
 )
 @pytest.mark.usefixtures("engine")
 def test_an_image_of_a_registry_does_not_become_an_id_because_a_node_cannot_confirm_its_origin(

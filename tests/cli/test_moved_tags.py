@@ -1,0 +1,70 @@
+"""A registry gives the tag that a service runs to another image."""
+
+import pytest
+
+from orb.v1 import control_pb2 as pb
+from tests.cli.test_image_choice import IMAGE, NEWER, OLDER, services_run
+from tests.cli.test_images import ARCHIVE, engine, pinned, rolled_out, runs, write
+
+__all__ = ["engine", "rolled_out"]
+
+KEEPS = (
+    f"{IMAGE}: keeping the image that runs, because of `pull_policy: missing`. Its registry has "
+    f"another one; `docker pull {IMAGE}` before `apply` deploys that\n"
+)
+WARNS = f"warning: {IMAGE} has moved to another image in its registry, which starts on the data of "
+
+
+@pytest.mark.parametrize("policy", ["missing", "if_not_present"])
+@pytest.mark.parametrize(("pulled", "expected"), [("", OLDER), (OLDER, OLDER), (NEWER, NEWER)])
+def test_with_missing_only_a_pull_on_this_machine_updates_it(
+    orbctl, cluster, engine, home, *, policy, pulled, expected
+):
+    if pulled:
+        engine.add(IMAGE, ARCHIVE, pulled)
+    runs(cluster, IMAGE, OLDER)
+    cluster.images[IMAGE] = pb.ImageAnswer(pin=NEWER)
+    write(home, f"image: {IMAGE}", f"pull_policy: {policy}")
+    said = orbctl("apply").stderr
+    assert (pinned(cluster), KEEPS in said) == ((expected, ""), expected == OLDER)
+
+
+@pytest.mark.parametrize(
+    ("running", "more", "expected"),
+    [
+        ({}, (), NEWER),
+        ({"former-name": OLDER}, (), OLDER),
+        ({"other": OLDER, "web": NEWER}, (), NEWER),
+        ({"web": OLDER}, ("platform: linux/amd64",), NEWER),
+    ],
+)
+@pytest.mark.usefixtures("engine")
+def test_with_missing_the_registry_decides_if_the_app_has_no_such_image(
+    orbctl, cluster, home, running, more, expected
+):
+    services_run(cluster, running)
+    cluster.images[IMAGE] = pb.ImageAnswer(pin=NEWER)
+    write(home, f"image: {IMAGE}", "pull_policy: missing", *more)
+    assert (orbctl("apply").exit_code, pinned(cluster)[0]) == (0, expected)
+
+
+@pytest.mark.parametrize(
+    ("lines", "pulled", "is_warned"),
+    [
+        (["volumes: ['/srv/wiki:/data']"], "", True),
+        (["volumes: ['/data']"], OLDER, True),
+        (["volumes: ['/data']"], NEWER, False),
+        (["volumes: ['/data']", "pull_policy: always"], "", False),
+        (["volumes: ['/srv/wiki:/data:ro']"], "", False),
+    ],
+)
+def test_an_update_that_nobody_has_asked_for_warns_of_data(
+    orbctl, cluster, engine, home, *, lines, pulled, is_warned
+):
+    if pulled:
+        engine.add(IMAGE, ARCHIVE, pulled)
+    runs(cluster, IMAGE, OLDER)
+    cluster.images[IMAGE] = pb.ImageAnswer(pin=NEWER)
+    write(home, f"image: {IMAGE}", *lines)
+    said = orbctl("apply").stderr
+    assert (pinned(cluster), WARNS in said) == ((NEWER, ""), is_warned)
