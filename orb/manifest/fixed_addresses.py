@@ -3,6 +3,7 @@ bridge with the subnet of a network, and assigns the addresses of a LAN by itsel
 
 from collections.abc import Sequence
 from contextlib import suppress
+from ipaddress import ip_address
 from typing import Final
 
 from orb import constraints
@@ -86,7 +87,13 @@ def _warn_of_assigned_addresses(app: AppSpec, context: Context) -> None:
             )
 
 
-def warn_of_ports_without_bridge(app: AppSpec, context: Context) -> None:
+def warn_of_ports_on_networks(app: AppSpec, context: Context) -> None:
+    """Warn of ports that are closed or open against the expectation, because of their networks."""
+    _warn_of_ports_without_bridge(app, context)
+    _warn_of_ports_of_internal(app, context)
+
+
+def _warn_of_ports_without_bridge(app: AppSpec, context: Context) -> None:
     """Warn of services whose ports nothing leads to: a node reaches containers only on bridges."""
     for service in app.services:
         drivers = {spec.driver for name, spec in context.networks.items() if _is_on(service, name)}
@@ -98,6 +105,25 @@ def warn_of_ports_without_bridge(app: AppSpec, context: Context) -> None:
                 "`macvlan` or `ipvlan` networks",
                 "Add the network `default`, or let clients use its address on the LAN.",
             )
+
+
+def _warn_of_ports_of_internal(app: AppSpec, context: Context) -> None:
+    """Warn of ports that Docker would not publish, so that nobody may have noticed them."""
+    for service in app.services:
+        own = [spec for name, spec in context.networks.items() if _is_on(service, name)]
+        named = service.task.container.networks or (DEFAULT_NETWORK,)
+        if len(own) < len(named) or not all(spec.internal for spec in own):
+            continue
+        for number, port in enumerate(service.task.ports):
+            is_local = bool(port.host_ip) and ip_address(port.host_ip).is_loopback
+            if port.published is not None and not is_local:
+                context.problems.warn(
+                    context.place(("services", service.name, "ports", number)),
+                    f"other machines can reach the `ports` of {service.name}: Compose keeps them "
+                    "closed, because it has only `internal` networks",
+                    "Remove `ports`, or add a network that is not `internal`.",
+                )
+                break
 
 
 def _is_lan(spec: NetworkSpec, context: Context) -> bool:

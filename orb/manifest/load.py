@@ -48,7 +48,7 @@ from orb.manifest.files import (
     warn_of_left_override,
     warn_of_misnamed,
 )
-from orb.manifest.fixed_addresses import warn_of_fixed_addresses, warn_of_ports_without_bridge
+from orb.manifest.fixed_addresses import warn_of_fixed_addresses, warn_of_ports_on_networks
 from orb.manifest.hardware import warn_of_hardware
 from orb.manifest.lasting_containers import warn_of_lasting_containers
 from orb.manifest.listed_files import listed_in, why_partial
@@ -385,7 +385,7 @@ def _checked(app: AppSpec, context: Context) -> AppSpec:
     warn_of_shared_addresses(app, context)
     warn_of_fixed_addresses(app, context)
     warn_of_unreachable(app, context)
-    warn_of_ports_without_bridge(app, context)
+    warn_of_ports_on_networks(app, context)
     warn_of_mail_ports(app, context)
     warn_of_lasting_containers(app, context)
     warn_of_schedulers(app, context)

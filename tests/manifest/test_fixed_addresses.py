@@ -147,3 +147,24 @@ def test_calls_by_name_are_said_to_come_from_the_gateway(tmp_path: Path, web, is
     assert (
         told == ["For an allow list, call a fixed address or a replica, such as 1.web."] * is_told
     )
+
+
+@pytest.mark.parametrize(
+    ("web", "is_warned"),
+    [
+        (f"{JOINS}, ports: ['80:80', '81:81']", True),
+        (f"{JOINS}, ports: ['80']", True),
+        (f"{JOINS}, ports: ['127.0.0.1:80:80']", False),
+        (f"{JOINS}, expose: [80]", False),
+        ("networks: [back, default], ports: ['80:80']", False),
+        ("ports: ['80:80']", False),
+    ],
+)
+def test_ports_that_compose_keeps_closed_get_a_warning(tmp_path: Path, web, is_warned) -> None:
+    text = f"services:\n  web: {{image: i, {web}}}\nnetworks: {{back: {{internal: true}}}}\n"
+    warning = (
+        "compose.yaml:2:45: warning: other machines can reach the `ports` of web: Compose keeps "
+        "them closed, because it has only `internal` networks\n"
+        "  Remove `ports`, or add a network that is not `internal`."
+    )
+    assert warnings_of(tmp_path, text) == [warning] * is_warned
