@@ -8,6 +8,7 @@ from cli.apply import announce, release_option, report_and_wait, wait_for_releas
 from cli.completion import complete_name
 from cli.down_nodes import warning_of_unreached_nodes
 from cli.formatting import count
+from cli.namesakes import note_deletion_of_namesake
 from cli.naming import (
     app_of_this_folder,
     find_app,
@@ -247,7 +248,9 @@ def delete(scope: Scope, *, app: str, yes: bool, detach: bool, timeout: float) -
     stopped.
     """
     environment = scope.environment
-    if not app:
+    if app:
+        scope.run(lambda client: note_deletion_of_namesake(client, environment, app))
+    else:
         here = app_of_this_folder(environment)
         scope.run(lambda client: refuse_other_project(client, environment, here))
         app = here.app

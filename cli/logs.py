@@ -5,7 +5,6 @@ With `--grep`, the nodes search, and only matching lines are sent.
 
 import re
 import zlib
-from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
@@ -14,15 +13,16 @@ import click
 from cli.completion import complete_name
 from cli.dev_logs import colour_of
 from cli.formatting import local_time, now, parse_moment
+from cli.namesakes import beside_namesake
 from cli.naming import COUNT_MAX, find_app, from_here
 from cli.older_servers import check_supported
 from cli.output import as_json, print_compact
-from cli.queries import LogQuery, Query
+from cli.queries import LogQuery
 from cli.safe_output import without_sequences
 from cli.scope import Scope, with_scope
 from cli.screen import note
 from orb.cluster import LogLine
-from orb.errors import InvalidInput, NotFound
+from orb.errors import InvalidInput
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -120,8 +120,7 @@ def logs(
     shown = LineFormatter(timestamps=timestamps, prefix=not no_prefix, usual=scope.environment)
 
     async def work(client: Client) -> None:
-        meant = await _meant(client, query.environment, name, everywhere=pattern is not None)
-        asked = replace(query, name=meant)
+        asked = await _meant(client, query, everywhere=pattern is not None)
         async for line in _lines(client, asked, matching, chosen=scope.filter_environment):
             if line.stream == ORB:
                 note(f"{line.replica}: {line.text}" if line.replica else line.text)
@@ -133,34 +132,23 @@ def logs(
     scope.run(work)
 
 
-async def _meant(client: Client, environment: str, name: str, *, everywhere: bool) -> str:
-    """The full name. An empty one stands for the app of the manifest in this folder, or the only
-    app; with *everywhere* it stays empty. Raises NotFound, InvalidInput."""
+async def _meant(client: Client, query: LogQuery, *, everywhere: bool) -> LogQuery:
+    """The query with the full name. An empty one stands for the app of the manifest in this folder,
+    or the only app; with *everywhere* it stays empty. Raises NotFound, InvalidInput."""
+    environment, name = query.environment, query.name
     if name:
         meant = await from_here(client, environment, name)
-        services = await _beside_namesake(client, environment, name)
+        services = await beside_namesake(client, environment, name)
         if others := [one for one in services if one != name]:
             note(f"this shows only the service {name}; its app {name} also has {', '.join(others)}")
-        return meant
+        return replace(query, name=meant)
     if everywhere:
-        return ""
+        return query
     app = (await find_app(client, environment, "", strict=False)).app
-    if len(services := await _beside_namesake(client, environment, app)) > 1:
-        raise InvalidInput(
-            f"{app!r} is an app and also one of its services",
-            remedy=f"name a service: {', '.join(services)}",
-        )
-    return app
-
-
-async def _beside_namesake(client: Client, environment: str, app: str) -> list[str]:
-    """The services of the app, if one has its name. Servers take the name for that service."""
-    if {".", "/"}.isdisjoint(app):
-        with suppress(NotFound):
-            views = await client.services(Query(kind="services", environment=environment, app=app))
-            names = sorted(view.name for view in views if view.app == app)
-            return names if app in names else []
-    return []
+    if of_app := len(services := await beside_namesake(client, environment, app)) > 1:
+        what = f"the logs of the whole app {app}, which has a service of that name"
+        check_supported(await client.status(), what, f"name a service: {', '.join(services)}")
+    return replace(query, name=app, of_app=of_app)
 
 
 class LineFilter:

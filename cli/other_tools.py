@@ -37,7 +37,7 @@ INSTEAD: Final[Mapping[str, str]] = {
     "network": "networks belong to the apps that declare them; `orbctl describe web` shows them",
     "node": "`orbctl get nodes` lists the nodes, and `orbctl drain n1` empties one",
     "pause": "`orbctl scale web=0` stops a service",
-    "port": "`orbctl ps` lists the ports",
+    "port": "`orbctl status` lists the published ports",
     "pull": "nodes pull images themselves when they start a replica",
     "push": "`orbctl apply --build --push` pushes the images that it builds",
     "run": "`orbctl exec web COMMAND` runs a command in a replica",

@@ -160,6 +160,8 @@ class LogQuery:
     """Only the output of this task, which may have ended."""
     previous: bool = False
     """Only the output of the last ended task of each replica."""
+    of_app: bool = False
+    """The name is that of an app, also if one of its services has it too."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

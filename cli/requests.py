@@ -145,4 +145,5 @@ def logs_request(query: LogQuery, received: ReceivedLog) -> pb.LogsRequest:
         with_positions=query.follow,
         origin=received.origin,
         with_batches=True,
+        of_app=query.of_app,
     )

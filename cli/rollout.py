@@ -11,6 +11,7 @@ from cli.completion import complete_name
 from cli.finished_tools import followers
 from cli.formatting import coloured, local_time, now, plain
 from cli.idle_restarts import declared_app, warnings_of_restart
+from cli.namesakes import note_restart_of_namesake
 from cli.naming import COUNT_MAX, find_app, of_container_name, split_release
 from cli.older_servers import failed_replica
 from cli.output import document_option, listing, print_document, print_views, single
@@ -227,7 +228,7 @@ def restart(
         services = tuple(each.service for each in found if each.service)
         if whole:
             if names:
-                await _note_service_of_same_name(client, environment, found[0].app)
+                await note_restart_of_namesake(client, environment, found[0].app)
             services = await _without_one_time_work(
                 client, environment, found[0].app, services, yes=yes
             )
@@ -250,13 +251,6 @@ async def _warn_of_what_stays(
         declared = declared_app(scope.environment, here=scope.is_here)
         for warning in warnings_of_restart(spec, services, declared):
             note(f"warning: {warning}")
-
-
-async def _note_service_of_same_name(client: Client, environment: str, app: str) -> None:
-    """In Compose, and for `logs` and `scale`, the name of the app would mean that service."""
-    views = await client.services(Query(kind="services", environment=environment, app=app))
-    if len(views) > 1 and any(view.name == app for view in views):
-        note(f"this restarts all of {app}; `orbctl restart {app}.{app}` restarts only that service")
 
 
 async def _without_one_time_work(

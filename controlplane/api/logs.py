@@ -83,7 +83,7 @@ class LogReader:
         self._parts = parts
         self._reading = reading
         self._request = request
-        self._asked = Asked(request.environment, request.name)
+        self._asked = Asked(request.environment, request.name, "app" if request.of_app else "")
         self._merge = Merge(parts.clock, follow=request.follow)
         self._readers: dict[TaskId, _Reader] = {}
         self._origin = request.origin

@@ -687,7 +687,7 @@ class HistoryPoint(_message.Message):
     def __init__(self, at: _Optional[int] = ..., length_ms: _Optional[int] = ..., value: _Optional[float] = ...) -> None: ...
 
 class LogsRequest(_message.Message):
-    __slots__ = ("environment", "name", "tail", "since", "follow", "task", "previous", "resumed", "task_since", "with_positions", "origin", "with_batches")
+    __slots__ = ("environment", "name", "tail", "since", "follow", "task", "previous", "resumed", "task_since", "with_positions", "origin", "with_batches", "of_app")
     class TaskSinceEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -707,6 +707,7 @@ class LogsRequest(_message.Message):
     WITH_POSITIONS_FIELD_NUMBER: _ClassVar[int]
     ORIGIN_FIELD_NUMBER: _ClassVar[int]
     WITH_BATCHES_FIELD_NUMBER: _ClassVar[int]
+    OF_APP_FIELD_NUMBER: _ClassVar[int]
     environment: str
     name: str
     tail: int
@@ -719,7 +720,8 @@ class LogsRequest(_message.Message):
     with_positions: bool
     origin: LogOrigin
     with_batches: bool
-    def __init__(self, environment: _Optional[str] = ..., name: _Optional[str] = ..., tail: _Optional[int] = ..., since: _Optional[int] = ..., follow: _Optional[bool] = ..., task: _Optional[str] = ..., previous: _Optional[bool] = ..., resumed: _Optional[bool] = ..., task_since: _Optional[_Mapping[str, int]] = ..., with_positions: _Optional[bool] = ..., origin: _Optional[_Union[LogOrigin, _Mapping]] = ..., with_batches: _Optional[bool] = ...) -> None: ...
+    of_app: bool
+    def __init__(self, environment: _Optional[str] = ..., name: _Optional[str] = ..., tail: _Optional[int] = ..., since: _Optional[int] = ..., follow: _Optional[bool] = ..., task: _Optional[str] = ..., previous: _Optional[bool] = ..., resumed: _Optional[bool] = ..., task_since: _Optional[_Mapping[str, int]] = ..., with_positions: _Optional[bool] = ..., origin: _Optional[_Union[LogOrigin, _Mapping]] = ..., with_batches: _Optional[bool] = ..., of_app: _Optional[bool] = ...) -> None: ...
 
 class LogOrigin(_message.Message):
     __slots__ = ("since", "tailed", "skipped")

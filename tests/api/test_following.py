@@ -385,3 +385,14 @@ def test_an_earlier_task_is_not_cut_silently() -> None:
     assert read(Scripted(CRASHED, chunk)) == (["1", END, "2", "2", "3", "3"], error)
     lines = run(followed(Scripted(CRASHED, chunk), 9))
     assert [line.text for line in lines if line.stream == "orb"] == [error]
+
+
+def test_a_whole_app_can_be_read_although_a_service_has_its_name() -> None:
+    agents = Written()
+    services = (a_service(), a_service("shop"))
+    replicas = (a_replica(), a_replica("shop/1"))
+    tasks = (a_task(1, node="n1"), a_task(2, "shop/1", node="n1"))
+    agents.state = a_state_with(*services, a_node("n1"), *replicas, *tasks)
+
+    assert read(agents, name="shop") == (["2", "2"], "")
+    assert read(agents, name="shop", of_app=True) == (["1", "1", "2", "2"], "")

@@ -1,6 +1,7 @@
 """A command never acts on another app or cluster than the person means."""
 
 import os
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -215,9 +216,21 @@ def test_logs_without_a_name_never_leave_out_a_service(
     orbctl: Orbctl, cluster: FakeCluster
 ) -> None:
     cluster.services = [a_service_view("shop"), a_service_view("db")]
-    result = orbctl("logs")
-    assert (result.exit_code, cluster.asked("Logs")) == (2, [])
-    assert "name a service: db, shop" in result.stderr
+    assert "upgrade the servers, or name a service: db, shop" in orbctl("logs").stderr
+    upgraded = (replace(one, version="0.2.0") for one in cluster.status.servers)
+    cluster.status = replace(cluster.status, servers=tuple(upgraded))
+    assert orbctl("logs").exit_code == 0
+    assert [(one.name, one.of_app) for one in cluster.asked("Logs")] == [("shop", True)]
+
+
+@pytest.mark.parametrize(("words", "is_told"), [(["shop"], True), ([], False)])
+def test_down_says_that_the_name_of_an_app_does_not_mean_its_service(
+    orbctl: Orbctl, cluster: FakeCluster, home: Path, words, is_told
+) -> None:
+    (home / "project/compose.yaml").write_text("name: shop\nservices: {shop: {image: i}}\n")
+    cluster.services = [a_service_view("shop"), a_service_view("db")]
+    said = "this deletes all of shop; `orbctl scale shop.shop=0` stops only that service\n"
+    assert orbctl("down", "-d", "-y", *words).stderr == said * is_told
 
 
 def test_a_restart_says_that_the_name_of_an_app_does_not_mean_its_service(
