@@ -113,8 +113,8 @@ SERVICE: Final[Table] = table(
     refused("provider", "nothing would run", _LATER),
     honoured(
         "pull_policy",
-        "where `apply` looks up the image. `missing` keeps the one that runs; without a policy, the "
-        "registry decides each time. `daily`, `weekly` and the like mean `always`",
+        "where `apply` looks up the image. `missing` keeps the one that runs; without a policy, "
+        "the registry decides each time. `daily`, `weekly` and the like mean `always`",
     ),
     ignored("pull_refresh_after", "an existing image is not pulled again"),
     honoured("read_only", "the root file system is read-only"),
