@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import islice
 
+from controlplane.reconcilers import started_again
 from controlplane.reconcilers.absent_nodes import awaited_nodes
 from controlplane.reconcilers.allowed_failures import failed_replicas, may_fail
 from controlplane.reconcilers.awaited_databases import unless_it_loses_one
@@ -95,6 +96,9 @@ def _failing_too(survey: Survey, release: Release, services: Sequence[Service]) 
 
 def _judge(survey: Survey, release: Release) -> Iterator[Ruling]:
     services = list(_judged_services(survey, release))
+    if why := started_again.why_it_ends(survey, release, services):
+        yield _ruling(release, ReleaseStatus.DONE, Failure(why, None))
+        return
     failed = next(_failures(survey, release, services), None)
     if failed is not None:
         yield _consequence(survey, release, *failed)

@@ -5,7 +5,7 @@ from typing import Final
 
 from controlplane.state import counts, diffs
 from controlplane.state.former_revisions import data_of, is_off
-from controlplane.state.last_tasks import is_good_end
+from controlplane.state.last_tasks import is_good_end, is_periodic
 from controlplane.state.removed_work import NAMES_MAX, would_repeat
 from controlplane.state.restored import at_risk, good_before
 from controlplane.state.tables import Release, State, Task
@@ -173,7 +173,9 @@ def _of_unfinished_release(state: State, before: Release, scaled: AppSpec) -> It
 
 
 def _servers(spec: AppSpec) -> set[str]:
-    return {one.name for one in spec.services if not is_off(one) and not one.is_job}
+    return {
+        one.name for one in spec.services if not (is_off(one) or one.is_job or is_periodic(one))
+    }
 
 
 def _listed(names: Sequence[str]) -> str:

@@ -11,7 +11,7 @@ from controlplane.state.commands import ScaleService, UndoRelease
 from orb.autoscale import Autoscale
 from orb.ids import ServiceKey
 from orb.lifecycle import Availability, ReleaseStatus, TaskState
-from orb.spec import Dependency, RestartCondition
+from orb.spec import Dependency, RestartCondition, RestartPolicy
 from orb.work import Report
 from tests.api.looks import a_look
 from tests.factories import a_service_spec
@@ -165,6 +165,14 @@ def test_a_scale_does_not_warn_of_completed_work_or_services_that_are_off():
     shop = Shop().apply(server("blue::2", "1"), job("seed::1", "1"), server("green::2", "1"))
     shop.toy.do(ScaleService(service=ServiceKey(*SHOP, "green"), replicas=0))
     assert scale_blue(shop.play(["wait"]), 0) == []
+
+
+def test_a_scale_does_not_take_a_failed_periodic_task_for_a_successor():
+    backup = replace(server("green::1", "1"), restart=RestartPolicy(delay_ms=3_600_000))
+    shop = Shop().apply(server("blue::2", "1"), backup)
+    shop.play(["wait"]).broken = ("green", 1)
+    shop.toy.run(10, 5_000)
+    assert scale_blue(shop, 0) == []
 
 
 def test_a_scale_does_not_warn_of_a_service_that_autoscaling_has_stopped():
