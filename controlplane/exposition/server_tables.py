@@ -91,8 +91,12 @@ def _agreement(status: LogStatus) -> Iterator[Table]:
                 "orb_raft_member_behind_entries",
                 "Entries that the member lacks; only the leader reports it.",
             ),
+            Family("orb_raft_member_votes", "1: the member has a vote; 0: it is still new."),
         ],
-        [([one.name], [int(one.healthy), one.behind]) for one in status.members],
+        [
+            ([one.name], [int(one.healthy), one.behind, int(one.role is not Role.LEARNER)])
+            for one in status.members
+        ],
     )
 
 

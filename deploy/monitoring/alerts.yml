@@ -36,6 +36,15 @@ groups:
           summary: The server {{ $labels.member }} does not answer
           description: The cluster works as long as a majority of the servers runs. See `orbctl server list`.
 
+      - alert: OrbServerWithoutVote
+        expr: max by (cluster, member) (orb_raft_member_votes) == 0
+        for: 30m
+        keep_firing_for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: The server {{ $labels.member }} has no vote
+          description: It does not count for the majority, so fewer servers may fail. See `orbctl status`, and repeat `orbctl server add`.
+
       # Followers only talk to each other in an election.
       - alert: OrbServersApart
         expr: >-

@@ -164,6 +164,20 @@ tests:
         eval_time: 5m
         exp_alerts: *s3_is_down
 
+  # s2 gets its vote after a while, and s3 never.
+  - interval: 1m
+    input_series:
+      - { series: 'orb_raft_member_votes{instance="s1",member="s2"}', values: "0x20 1x20" }
+      - { series: 'orb_raft_member_votes{instance="s1",member="s3"}', values: "0x40" }
+    alert_rule_test:
+      - alertname: OrbServerWithoutVote
+        eval_time: 31m
+        exp_alerts:
+          - exp_labels: { severity: warning, member: s3 }
+            exp_annotations:
+              summary: The server s3 has no vote
+              description: It does not count for the majority, so fewer servers may fail. See `orbctl status`, and repeat `orbctl server add`.
+
   # Only a follower is scraped, until the leader is too.
   - interval: 1m
     input_series:
