@@ -26,7 +26,10 @@ ANSWER_BYTES: Final = 1
 """Enough to detect a refused certificate, which TLS 1.3 reports after the handshake."""
 CHECK_CONTEXT: Final = "check the context: `orbctl context list` shows all"
 CHECK_NAME: Final = "check the name and the DNS servers of this machine, or use /etc/hosts"
-CHECK_SERVER: Final = "check whether it runs: `orbctl dev status` shows a local cluster"
+CHECK_SERVER: Final = (
+    "check whether it runs: `systemctl status orb-server` on its machine, or `orbctl dev status` "
+    "for a local cluster"
+)
 
 
 class Finding(NamedTuple):

@@ -191,6 +191,11 @@ def _write_context(
     """Save the context; new servers are added to the known ones."""
     servers = tuple(dict.fromkeys((*addresses, *(known.servers if known else ()))))
     context = known or Context(name=name, servers=servers, certificates=certificates)
+    for former in (each for each in all_contexts() if each.name == name and known is None):
+        note(
+            f"warning: this replaces the context {name} for {', '.join(former.servers)}, whose "
+            f"certificates in {former.certificates} are missing"
+        )
     save(replace(context, servers=servers[:SERVERS_PER_CONTEXT_MAX], certificates=certificates))
     if not current_name():
         use(name)

@@ -416,6 +416,17 @@ def test_a_new_cluster_does_not_take_the_context_of_another_one(home: Path) -> N
     assert third.exit_code == 0
 
 
+def test_a_context_whose_certificates_are_missing_is_replaced_with_a_warning(home: Path) -> None:
+    first = CliRunner().invoke(main, ["init", "first", "--server", "s1=10.0.0.1"])
+    (home / "project/first").rename(home / "offline")
+    second = CliRunner().invoke(main, ["init", "second", "--server", "s1=10.0.0.2"])
+    warning = (
+        "warning: this replaces the context orb for 10.0.0.1:7400, whose certificates in "
+        f"{home}/project/first/users/admin are missing\n"
+    )
+    assert (first.stderr, second.stderr) == ("", warning)
+
+
 @pytest.mark.parametrize("environment", ["eu/prod", "a\0"])
 def test_an_impossible_environment_of_a_context_is_named(home: Path, environment: str) -> None:
     (home / "project/compose.yaml").write_text("services: {web: {image: i}}\n")
