@@ -60,6 +60,11 @@ class Security:
     runtime: str = ""
     """The engine's name for the container runtime: `runc`, `runsc`, `nvidia`."""
 
+    @property
+    def may_change_routes(self) -> bool:
+        """Whether the container may set up a tunnel or a firewall, as a VPN client does."""
+        return self.privileged or not {"NET_ADMIN", "ALL"}.isdisjoint(self.cap_add)
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Ulimit:

@@ -159,8 +159,8 @@ NETWORK: Final[Table] = table(
     honoured("external", "it exists on the node; Orb neither creates nor removes it"),
     honoured(
         "internal",
-        "containers cannot reach anything outside of the cluster; with a `name`, they reach other "
-        "nodes only by direct connections. It does not apply to IPv6",
+        "containers cannot reach anything outside of the cluster, nor look up its names; with a "
+        "`name`, they reach other nodes only by direct connections. It does not apply to IPv6",
     ),
     honoured("ipam", "the address ranges and their driver"),
     honoured("labels", "labels of the network"),

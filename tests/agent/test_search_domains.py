@@ -5,13 +5,14 @@ from pathlib import Path
 
 import pytest
 
+from agent.runtime.containers.attachments import Attachment
 from agent.runtime.containers.body import LABEL_DNS, Owner, container_body
 from agent.runtime.containers.callers import Callers, asking
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.engine_dns import inherited_dns
 from agent.runtime.containers.images import Images
 from agent.runtime.names import Caller, MachineDns, Resolver, machine_dns
-from orb.container import Networking
+from orb.container import Endpoint, Networking, NetworkSpec, Security
 from tests.agent.builders import an_assignment
 
 OWN = ("shop.default.orb", "default.orb")
@@ -151,3 +152,47 @@ def test_the_settings_of_the_engine_come_before_those_of_the_machine(
         (tmp_path / name).write_text(text)
     (tmp_path / "proc/self").symlink_to("7")
     assert inherited_dns(tmp_path) == inherited
+
+
+CLOSED = (NetworkSpec(name="back", internal=True),)
+NODE, MACHINES, NAMED = "10.9.0.1", "192.0.2.9", "192.0.2.1"
+
+
+@pytest.mark.parametrize(
+    ("case", "by_node", "by_itself"),
+    [
+        ("back", (), ()),
+        ("back dns", (), (NAMED,)),
+        ("back NET_ADMIN", (), (MACHINES,)),
+        ("back default", None, (MACHINES,)),
+        ("back differs", None, (MACHINES,)),
+        ("default dns NET_ADMIN", (), (NAMED,)),
+        ("default dns privileged", (), (NAMED,)),
+        ("default NET_ADMIN", None, (MACHINES,)),
+        ("default dns", (NAMED,), (NAMED,)),
+        ("bridge dns NET_ADMIN", (NAMED,), ()),
+    ],
+)
+def test_the_node_carries_no_query_out_of_internal_networks_or_past_a_tunnel(
+    case, by_node, by_itself
+):
+    words, task = set(case.split()), an_assignment()
+    mode, dns = "bridge" * ("bridge" in words), (NAMED,) * ("dns" in words)
+    container = replace(
+        task.spec.container,
+        networks=tuple(sorted(words & {"back", "default"})),
+        networking=Networking(mode=mode, dns=dns, networks=CLOSED),
+        security=Security(privileged="privileged" in words, cap_add=tuple(words & {"NET_ADMIN"})),
+    )
+    attached = [Attachment("a", "a", Endpoint(network="back"), (), "open" * ("differs" in words))]
+    task = replace(task, spec=replace(task.spec, container=container))
+    task = asking(task, Resolver(NODE, (MACHINES,)), MachineDns(), attached)
+    owner, engine = Owner("cluster", "n1"), Engine("unix:///nowhere")
+    body = container_body("1.41", owner, task, "127.0.0.1", ())
+    callers = Callers(engine, owner, Images(engine))
+    networks = {"a": {"NetworkID": "a", "IPAddress": "10.8.0.2"}}
+    callers.take([{**body, "NetworkSettings": {"Networks": networks}}])
+    assert (callers.known, task.spec.container.networking.dns) == (
+        {"10.8.0.2": Caller(task.replica.owner, by_node)},
+        (NODE, *by_itself),
+    )

@@ -1,11 +1,12 @@
 """Lets containers ask the DNS of their node, and finds the one that asks by its address."""
 
 import asyncio
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
 from agent.runtime.base import Running, RuntimeFailure
+from agent.runtime.containers.attachments import Attachment
 from agent.runtime.containers.body import (
     LABEL_CLUSTER,
     LABEL_DNS,
@@ -21,12 +22,15 @@ from agent.runtime.containers.observed import addresses_of
 from agent.runtime.containers.tasks import has_labels_of_image, read_replica
 from agent.runtime.names import Caller, MachineDns, Resolver, Resolving, no_resolver, search_domains
 from agent.runtime.zones import Zones
-from orb.container import Networking
+from orb.container import DEFAULT_NETWORK, Networking
 from orb.ids import AppKey, ReplicaKey, ServiceKey, TaskId
+from orb.spec import ContainerSpec
 from orb.work import Assignment
 
 ENGINE_DNS: Final = "127.0.0.11"
 """The engine's DNS in a container. Named in `dns`, it would ask itself for seconds."""
+NO_SERVER: Final = "-"
+"""As the label with the `dns` servers: the node asks none for this container."""
 USUAL_OPTION: Final = "attempts:2"
 """A default of resolvers. A container without any option would get those of its machine."""
 PLAIN_MACHINE: Final = MachineDns()
@@ -127,6 +131,8 @@ def _resolvers_of(container: Mapping[str, Any]) -> tuple[str, ...] | None:
     loopback address runs on the node or in the container. So the node stops after it and reports a
     failure, and the engine's DNS tries the container. The default bridge has no such DNS."""
     listed = container["Labels"].get(LABEL_DNS, "").split(",")
+    if listed == [NO_SERVER]:
+        return ()
     named = tuple(one for one in listed if one not in {"", ENGINE_DNS})
     if not named or container["HostConfig"]["NetworkMode"] == "bridge":
         return named or None
@@ -135,13 +141,20 @@ def _resolvers_of(container: Mapping[str, Any]) -> tuple[str, ...] | None:
 
 
 def asking(
-    assignment: Assignment, resolver: Resolver, machine: MachineDns = PLAIN_MACHINE
+    assignment: Assignment,
+    resolver: Resolver,
+    machine: MachineDns = PLAIN_MACHINE,
+    attachments: Sequence[Attachment] = (),
 ) -> Assignment:
-    """The task with the node as its container's DNS server, before its own resolvers."""
+    """The task with the node as its container's DNS server, before its own resolvers. The node must
+    not carry queries out of internal networks or past a tunnel, so such a container asks itself."""
     container, replica = assignment.spec.container, assignment.replica
     networking = _with_ndots(container.networking, machine)
     # Without the engine's DNS in between, some programs query all listed servers at once.
-    others = () if networking.mode == "bridge" else (_fallbacks(networking) or resolver.others)
+    named = () if networking.mode == "bridge" else _fallbacks(networking)
+    is_closed, may_route = _is_closed(container, attachments), container.security.may_change_routes
+    has_none = networking.mode == "bridge" or (is_closed and not may_route)
+    others = named or (() if has_none else resolver.others)
     search = networking.dns_search
     if not _finds_short_names(networking):
         own = search_domains(AppKey(replica.environment, replica.app))
@@ -150,10 +163,20 @@ def asking(
         networking, dns=(resolver.address, *others), dns_search=tuple(dict.fromkeys(search))
     )
     labels = {**container.labels, LABEL_SERVICES: resolver.network}
-    if networking.dns:
+    if is_closed or (may_route and named):
+        labels[LABEL_DNS] = NO_SERVER
+    elif networking.dns:
         labels[LABEL_DNS] = ",".join(networking.dns)
     changed = replace(container, networking=told, labels=labels)
     return replace(assignment, spec=replace(assignment.spec, container=changed))
+
+
+def _is_closed(container: ContainerSpec, attachments: Sequence[Attachment]) -> bool:
+    """Whether all its networks are internal. One that differs from the manifest may be open."""
+    internal = {one.name for one in container.networking.networks if one.internal}
+    is_declared = internal.issuperset(container.networks or (DEFAULT_NETWORK,))
+    is_sure = not container.networking.mode and not any(one.difference for one in attachments)
+    return is_declared and is_sure
 
 
 def _fallbacks(networking: Networking) -> tuple[str, ...]:

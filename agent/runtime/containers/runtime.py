@@ -167,7 +167,8 @@ class DockerRuntime:
         by_node = resolver is not None and bool(assignment.spec.ports)  # its DNS knows the name
         async with self._networks.attached(assignment, by_node=by_node) as networks:
             if resolver and lead_to_node(assignment.spec.container, networks):
-                assignment = asking(assignment, resolver, await asyncio.to_thread(inherited_dns))
+                machine = await asyncio.to_thread(inherited_dns)
+                assignment = asking(assignment, resolver, machine, networks)
             if found:
                 identity = found["Id"]
             else:
