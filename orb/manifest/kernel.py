@@ -12,9 +12,13 @@ from orb.manifest.keys import Table
 from orb.manifest.nodes import Entry, MapNode, Node, Scalar
 from orb.manifest.service_keys import BLKIO, DEVICE_RATE, DEVICE_WEIGHT, ULIMIT
 from orb.manifest.variables import read_labels
+from orb.task_spec import DEFAULT_RESERVATION
 from orb.validate.privileges import ULIMITS
 from orb.validate.shapes import AMOUNT_MAX
 
+_SHARES_OF_DOCKER: Final = 1_024
+_USUAL_SHARES: Final = DEFAULT_RESERVATION.milli_cpus * _SHARES_OF_DOCKER // 1_000
+"""The weight of a service without a reservation."""
 _MICROSECONDS: Final = re.compile(r"\d{1,18}")
 _RATES: Final = ("device_read_bps", "device_write_bps", "device_read_iops", "device_write_iops")
 
@@ -29,6 +33,14 @@ def read_kernel(entries: Entries, limits: Entries, context: Context) -> Kernel:
         return values.optional(entries, key, lambda n, w: values.integer(n, w, least, most))
 
     swappiness = number("mem_swappiness", -1, 100)  # -1: as on the node
+    shares = number("cpu_shares", 0, 262_144) or 0
+    if _USUAL_SHARES < shares <= _SHARES_OF_DOCKER:
+        context.problems.warn(
+            entries["cpu_shares"].node.place,
+            f"`cpu_shares: {shares}` raises the weight of this service: others have "
+            f"{_USUAL_SHARES} unless they reserve CPU, not {_SHARES_OF_DOCKER} as under Compose",
+            f"Write {shares // 10} for the same ratio, or reserve CPU instead.",
+        )
     return Kernel(
         ulimits=read_ulimits(entries, context),
         sysctls=read_labels(entries.get("sysctls"), None, context),
@@ -39,7 +51,7 @@ def read_kernel(entries: Entries, limits: Entries, context: Context) -> Kernel:
         oom_kill_disable=values.optional(entries, "oom_kill_disable", values.boolean) or False,
         oom_score_adj=number("oom_score_adj", -1000, 1000) or 0,
         cpuset=values.optional(entries, "cpuset", values.text) or "",
-        cpu_shares=number("cpu_shares", 0, 262_144) or 0,
+        cpu_shares=shares,
         cpu_period_us=_microseconds(entries, "cpu_period", context),
         cpu_quota_us=_microseconds(entries, "cpu_quota", context),
         cpu_rt_period_us=_microseconds(entries, "cpu_rt_period", context),

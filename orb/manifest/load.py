@@ -58,6 +58,7 @@ from orb.manifest.ports import warn_of_mail_ports
 from orb.manifest.pre_start import with_jobs
 from orb.manifest.proxy_suggestions import Suggestion, note_proxied
 from orb.manifest.schedulers import warn_of_schedulers
+from orb.manifest.tunnels import warn_of_tunnels
 from orb.manifest.unread_overrides import unread_override
 from orb.spec import DEFAULT_ENVIRONMENT, AppSpec
 from orb.validate import findings
@@ -390,6 +391,7 @@ def _checked(app: AppSpec, context: Context) -> AppSpec:
     warn_of_lasting_containers(app, context)
     warn_of_schedulers(app, context)
     warn_of_hardware(app, context)
+    warn_of_tunnels(app, context)
     before = context.problems.of(Severity.NOTE)
     note_defaults(app, context)
     notes = context.problems.of(Severity.NOTE)

@@ -27,7 +27,9 @@ SERVICE: Final[Table] = table(
     honoured("cpu_quota", "the maximum CPU time per period; `cpus` is simpler"),
     honoured("cpu_rt_period", "the period of `cpu_rt_runtime`"),
     honoured("cpu_rt_runtime", "real-time CPU time, if the kernel supports it; needs permission"),
-    honoured("cpu_shares", "the relative CPU weight; default: derived from the reserved CPU"),
+    honoured(
+        "cpu_shares", "the relative CPU weight; default: 1024 for each reserved CPU, else 102"
+    ),
     honoured("cpus", "the maximum number of CPU cores per replica"),
     honoured("cpuset", "the permitted CPU cores"),
     refused("credential_spec", "it is for Windows containers"),

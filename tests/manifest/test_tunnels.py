@@ -1,0 +1,41 @@
+"""Settings that work under Compose, but have another effect in a cluster."""
+
+import pytest
+
+from tests.manifest.loading import warnings_of
+
+CUT_OFF = (
+    "compose.yaml:2:3: warning: if vpn sends all traffic through a tunnel or has a kill switch, "
+    "app cannot reach other services: they are outside of its subnet\n"
+    "  Exempt the cluster's `service-network` and `container-network`, and name the resolver of "
+    "the VPN in `dns` (docs/moving.md)."
+)
+JOINS = "network_mode: 'service:vpn'"
+
+
+@pytest.mark.parametrize(
+    ("vpn", "app", "db", "is_warned"),
+    [
+        ("cap_add: [NET_ADMIN]", JOINS, "", True),
+        ("privileged: true, devices: [/dev/net/tun]", JOINS, "", True),
+        ("privileged: true", JOINS, "", False),
+        ("cap_add: [NET_ADMIN]", "", "", False),
+        ("cap_add: [NET_ADMIN]", JOINS, JOINS, False),
+        ("", JOINS, "", False),
+    ],
+)
+def test_a_vpn_client_with_sidecars_gets_a_warning(tmp_path, vpn, app, db, is_warned):
+    lines = {"vpn": vpn, "app": app, "db": db}
+    text = "".join(f"  {name}: {{image: i, {more}}}\n" for name, more in lines.items())
+    assert warnings_of(tmp_path, f"services:\n{text}") == [CUT_OFF] * is_warned
+
+
+@pytest.mark.parametrize(("shares", "is_warned"), [(102, False), (512, True), (2048, False)])
+def test_a_weight_that_is_only_low_under_compose_gets_a_warning(tmp_path, shares, is_warned):
+    warning = (
+        "compose.yaml:1:38: warning: `cpu_shares: 512` raises the weight of this service: others "
+        "have 102 unless they reserve CPU, not 1024 as under Compose\n"
+        "  Write 51 for the same ratio, or reserve CPU instead."
+    )
+    text = f"services: {{a: {{image: i, cpu_shares: {shares}}}}}"
+    assert warnings_of(tmp_path, text) == [warning] * is_warned
