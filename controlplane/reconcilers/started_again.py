@@ -38,6 +38,14 @@ def why_it_ends(survey: Survey, release: Release, services: Sequence[Service]) -
     return f"{why_failed(release, failing[0][1]).why}; it has run before, and is tried again"
 
 
+def was_stopped_since(state: State, release: Release, service: Service) -> bool:
+    """Whether a later release has scaled the service to 0. Its failures since then are those of a
+    new start, and say nothing about the version of that *release*."""
+    later = (one for one in state.releases[release.app].values() if one.number > release.number)
+    specs = (by_name(one.spec).get(service.key.service) for one in later)
+    return any(one is not None and is_off(one) for one in specs)
+
+
 def _failed(survey: Survey, release: Release, service: Service) -> Sequence[Place]:
     """One failed run of a periodic task counts, because the next one is far away."""
     if not is_periodic(service.spec):

@@ -116,3 +116,26 @@ def test_one_with_limited_attempts_returns_to_0():
     limited = replace(WEB, restart=RestartPolicy(attempts_max=2))
     toy = started((limited,), (replace(limited, replicas=0),), (limited,))
     assert (running(toy), toy.release()[:2]) == ([], (4, ReleaseStatus.DONE))
+
+
+def test_slow_crashes_after_the_start_are_no_relapse_of_the_release_before_the_stop():
+    """That rollback would also return a database to its former volume."""
+    new = a_service_spec(image="web:2", replicas=1, restart=RestartPolicy())
+    toy = Real(nodes=2)
+    toy.apply_app(WEB)
+    toy.run(60, 2_000)
+    toy.apply_app(new)
+    while toy.release()[1] is not ReleaseStatus.DONE:
+        toy.run(1)
+    toy.apply_app(replace(new, replicas=0))
+    toy.run(4)
+    until = toy.now + 210_000
+
+    def waits_a_minute(task):
+        is_due = task.served_since and task.served_since + 60_000 < toy.now < until
+        return failed(task) if is_due else None
+
+    toy.behaviour = waits_a_minute
+    toy.apply_app(new)
+    toy.run(300, 2_000)
+    assert (running(toy), toy.release()[:2]) == (["web/1"], (4, ReleaseStatus.DONE))
