@@ -206,9 +206,10 @@ async def _find(
     missing = {each: f"{here.why}; {one.why}" for each, one in answers.items() if not one.pin}
     refuse_missing(missing, services, loaded)
     found |= await _checked_copies(client, environment, answers, running, here)
+    whole = (loaded.whole or loaded).app
     for question, pin in found.items():
         users = [one for one in loaded.app.services if one.name in services[question]]
-        choose = partial(with_moved_tag, question, pin, users, running, here.has_asked_for)
+        choose = partial(with_moved_tag, question, pin, users, whole, running, here.has_asked_for)
         found[question] = await asyncio.to_thread(choose)
     return found
 

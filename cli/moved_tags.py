@@ -6,26 +6,27 @@ from cli.image_choice import Pin, RunningImage, normal_name
 from cli.queries import ImageQuestion
 from cli.screen import note
 from orb.data_folders import written_folders
-from orb.spec import MountKind, ServiceSpec
+from orb.spec import AppSpec, MountKind, ServiceSpec
 
 
 def with_moved_tag(
     question: ImageQuestion,
     pin: Pin,
     services: Sequence[ServiceSpec],
+    app: AppSpec,
     running: Mapping[str, RunningImage],
     is_wanted: Callable[[ImageQuestion, Pin], bool],
 ) -> Pin:
-    """The image for these *services*, if their registry has *pin*. *is_wanted* tells whether the
-    user has built or pulled it. Otherwise Compose would keep the running image, and so does Orb for
-    `pull_policy: missing`. Without a policy it warns if the services have data."""
+    """The image for these *services* of the *app*, if their registry has *pin*. *is_wanted* tells
+    whether the user has built or pulled it. Otherwise Compose would keep the running image, and so
+    does Orb for `pull_policy: missing`. Without that, it warns if the services have data."""
     name, own = normal_name(question.image), {one.name for one in services}
     same = {key: one for key, one in running.items() if _is_pulled_as(one, name, question.platform)}
     same = {key: same[key] for key in own & same.keys()} or same
     older = sorted(key for key, one in same.items() if not pin.is_same(one.digest))
     if "@" not in pin.digest or pin.is_unconfirmed or not older:
         return pin
-    if question.pull_policy == "missing" and not is_wanted(question, pin):
+    if _is_kept(app, name) and question.pull_policy != "never" and not is_wanted(question, pin):
         note(
             f"{question.image}: keeping the image that runs, because of `pull_policy: missing`. "
             f"Its registry has another one; `docker pull {question.image}` before `apply` deploys "
@@ -33,13 +34,20 @@ def with_moved_tag(
         )
         return Pin(same[older[0]].digest, is_kept=True)
     at_risk = [one.name for one in services if one.name in older and _writes_data(one)]
-    if at_risk and not question.pull_policy and not is_wanted(question, pin):
+    if at_risk and question.pull_policy in {"", "missing"} and not is_wanted(question, pin):
         note(
             f"warning: {question.image} has moved to another image in its registry, which starts "
             f"on the data of {', '.join(at_risk)}; a rollback does not undo a migration\n"
             "  → name an exact version, or write `pull_policy: missing` to keep the image that runs"
         )
     return pin
+
+
+def _is_kept(app: AppSpec, name: str) -> bool:
+    """All services with one image stay on one version, so `always` of one counts for all."""
+    containers = (one.task.container for one in app.services)
+    policies = {one.pull_policy for one in containers if normal_name(one.image) == name}
+    return "missing" in policies and "always" not in policies
 
 
 def _is_pulled_as(image: RunningImage, name: str, platform: str) -> bool:

@@ -3,7 +3,7 @@
 import pytest
 
 from orb.v1 import control_pb2 as pb
-from tests.cli.test_image_choice import IMAGE, NEWER, OLDER, services_run
+from tests.cli.test_image_choice import IMAGE, NEWER, OLDER, add_service, services_run
 from tests.cli.test_images import ARCHIVE, engine, pinned, rolled_out, runs, write
 
 __all__ = ["engine", "rolled_out"]
@@ -68,3 +68,15 @@ def test_an_update_that_nobody_has_asked_for_warns_of_data(
     write(home, f"image: {IMAGE}", *lines)
     said = orbctl("apply").stderr
     assert (pinned(cluster), WARNS in said) == ((NEWER, ""), is_warned)
+
+
+@pytest.mark.parametrize(("other", "expected"), [("always", NEWER), ("''", OLDER)])
+@pytest.mark.usefixtures("engine")
+def test_services_with_one_image_stay_on_one_version(orbctl, cluster, home, other, expected):
+    services_run(cluster, {"web": OLDER, "worker": OLDER})
+    cluster.images[IMAGE] = pb.ImageAnswer(pin=NEWER)
+    write(home, f"image: {IMAGE}", "pull_policy: missing")
+    add_service(home, f"worker: {{image: '{IMAGE}', pull_policy: {other}}}")
+    orbctl("apply", "-d")
+    (asked,) = cluster.asked("Apply")
+    assert [one.task.container.image_digest for one in asked.spec.services] == [expected] * 2
