@@ -5,7 +5,7 @@ from typing import Final
 from orb.host_paths import is_a_file, is_everywhere
 from orb.images import full_name
 from orb.manifest.context import Context
-from orb.spec import AppSpec, ContainerSpec
+from orb.spec import AppSpec, ContainerSpec, Mount, MountKind
 
 _WITHOUT_VOLUME: Final = {
     "elasticsearch/elasticsearch": "/usr/share/elasticsearch/data",
@@ -19,7 +19,7 @@ _STOPPED_FOR_BACKUP: Final = "docker-volume-backup.stop-during-backup"
 
 
 def warn_of_lasting_containers(app: AppSpec, context: Context) -> None:
-    """Warn of data in a container itself, and of backups that stop a container."""
+    """Warn of data in a container itself, of hooks that run again, and of backups that stop one."""
     for service in app.services:
         path, container = ("services", service.name), service.task.container
         if folder := _lost_folder(container):
@@ -28,6 +28,12 @@ def warn_of_lasting_containers(app: AppSpec, context: Context) -> None:
                 f"{service.name} has no volume, so it loses its data after each crash, reboot or "
                 "move: Orb never starts the same container again",
                 f"Mount a volume at {folder}, or a `tmpfs` if the data may be lost.",
+            )
+        if container.post_start and any(map(_keeps_writes, container.mounts)):
+            context.problems.note(
+                context.place((*path, "post_start")),
+                f"unlike in Compose, `post_start` of {service.name} also runs after each crash or "
+                "reboot, and its failure stops the program: it must be safe to repeat on the data",
             )
         labels = {**service.labels, **container.labels}
         if labels.get(_STOPPED_FOR_BACKUP, "false") != "false":
@@ -38,6 +44,10 @@ def warn_of_lasting_containers(app: AppSpec, context: Context) -> None:
                 f"Remove the label {_STOPPED_FOR_BACKUP}. Save a dump, or copy the files after "
                 f"`orbctl scale {service.name}=0`.",
             )
+
+
+def _keeps_writes(mount: Mount) -> bool:
+    return not (mount.read_only or mount.kind is MountKind.TMPFS or is_everywhere(mount.target))
 
 
 def _lost_folder(container: ContainerSpec) -> str:

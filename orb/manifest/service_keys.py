@@ -101,7 +101,9 @@ SERVICE: Final[Table] = table(
     honoured("platform", "the operating system and architecture of suitable nodes"),
     honoured("ports", "published on every node; with `mode: host` only on the node of the replica"),
     honoured(
-        "post_start", "commands in the container after each start, before the replica is ready"
+        "post_start",
+        "commands in the container before the replica is ready. Unlike in Compose, they also run "
+        "after a crash, and their failure stops the program",
     ),
     honoured("pre_start", "each step runs first, as a job of its own: `web-pre_start-1`"),
     honoured(

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.manifest.loading import warnings_of
+from tests.manifest.loading import loaded, warnings_of
 
 SQL = "image: registry.example/mssql/server:2022-latest"
 LOST = (
@@ -44,3 +44,23 @@ def test_a_service_that_needs_the_same_container_again_gets_a_warning(
     tmp_path: Path, service: str, expected: list[str]
 ) -> None:
     assert warnings_of(tmp_path, f"services:\n  db: {{{service}}}\n") == expected
+
+
+@pytest.mark.parametrize(
+    ("volume", "is_told"),
+    [
+        ("/data", True),
+        ("/srv/db:/data", True),
+        ("/srv/db:/data:ro", False),
+        ("/run/a:/run/a", False),
+    ],
+)
+def test_a_hook_that_runs_again_on_data_gets_a_note(tmp_path: Path, volume, is_told) -> None:
+    text = (
+        f"services:\n  db: {{post_start: [{{command: seed}}], image: i, volumes: ['{volume}']}}\n"
+    )
+    said = (
+        "unlike in Compose, `post_start` of db also runs after each crash or reboot, and its "
+        "failure stops the program: it must be safe to repeat on the data"
+    )
+    assert any(one.message == said for one in loaded(tmp_path, text).notes) == is_told
