@@ -12,7 +12,7 @@ from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.engine_dns import inherited_dns
 from agent.runtime.containers.images import Images
 from agent.runtime.names import Caller, MachineDns, Resolver, machine_dns
-from orb.container import Endpoint, Networking, NetworkSpec, Security
+from orb.container import Endpoint, Ipam, IpamPool, Networking, NetworkSpec, Security
 from tests.agent.builders import an_assignment
 
 OWN = ("shop.default.orb", "default.orb")
@@ -154,7 +154,11 @@ def test_the_settings_of_the_engine_come_before_those_of_the_machine(
     assert inherited_dns(tmp_path) == inherited
 
 
-CLOSED = (NetworkSpec(name="back", internal=True),)
+CLOSED = (
+    NetworkSpec(name="back", internal=True),
+    NetworkSpec(name="lan", internal=True, ipam=Ipam(pools=(IpamPool(subnet="192.0.2.0/24"),))),
+    NetworkSpec(name="shared", internal=True, external=True),
+)
 NODE, MACHINES, NAMED = "10.9.0.1", "192.0.2.9", "192.0.2.1"
 
 
@@ -162,8 +166,11 @@ NODE, MACHINES, NAMED = "10.9.0.1", "192.0.2.9", "192.0.2.1"
     ("case", "by_node", "by_itself"),
     [
         ("back", (), ()),
-        ("back dns", (), (NAMED,)),
-        ("back NET_ADMIN", (), (MACHINES,)),
+        ("back dns", (), ()),
+        ("lan dns", (), (NAMED,)),
+        ("back NET_ADMIN", (), ()),
+        ("back dns NET_ADMIN", (), (NAMED,)),
+        ("back shared", None, (MACHINES,)),
         ("back default", None, (MACHINES,)),
         ("back differs", None, (MACHINES,)),
         ("default dns NET_ADMIN", (), (NAMED,)),
@@ -180,8 +187,10 @@ def test_the_node_carries_no_query_out_of_internal_networks_or_past_a_tunnel(
     mode, dns = "bridge" * ("bridge" in words), (NAMED,) * ("dns" in words)
     container = replace(
         task.spec.container,
-        networks=tuple(sorted(words & {"back", "default"})),
-        networking=Networking(mode=mode, dns=dns, networks=CLOSED),
+        networks=tuple(sorted(words & {"back", "default", "lan", "shared"})),
+        networking=Networking(
+            mode=mode, dns=dns, networks=tuple(one for one in CLOSED if one.name in words)
+        ),
         security=Security(privileged="privileged" in words, cap_add=tuple(words & {"NET_ADMIN"})),
     )
     attached = [Attachment("a", "a", Endpoint(network="back"), (), "open" * ("differs" in words))]

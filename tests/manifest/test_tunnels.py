@@ -39,3 +39,22 @@ def test_a_weight_that_is_only_low_under_compose_gets_a_warning(tmp_path, shares
     )
     text = f"services: {{a: {{image: i, cpu_shares: {shares}}}}}"
     assert warnings_of(tmp_path, text) == [warning] * is_warned
+
+
+@pytest.mark.parametrize(
+    ("vpn", "app", "remedy"),
+    [
+        ("network_mode: bridge, dns: [192.0.2.1]", "", "Remove `network_mode: bridge`."),
+        ("network_mode: bridge", "", ""),
+        ("network_mode: 'service:app'", "dns: [192.0.2.1]", "Give app `cap_add: [NET_ADMIN]` too."),
+        ("network_mode: 'service:app'", "dns: [192.0.2.1], cap_add: [NET_ADMIN]", ""),
+        ("network_mode: 'service:app'", "", ""),
+    ],
+)
+def test_lookups_that_bypass_a_tunnel_get_a_warning(tmp_path, vpn, app, remedy):
+    text = (
+        f"services:\n  vpn: {{{vpn}, image: i, cap_add: [NET_ADMIN]}}\n  app: {{image: i, {app}}}\n"
+    )
+    said = "if vpn has a tunnel, lookups bypass it: the node asks the `dns` servers"
+    found = [one.partition(": warning: ")[2] for one in warnings_of(tmp_path, text)]
+    assert found == [f"{said}\n  {remedy}"] * bool(remedy)

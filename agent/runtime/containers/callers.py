@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
+from ipaddress import ip_address, ip_network
 from typing import Any, Final
 
 from agent.runtime.base import Running, RuntimeFailure
@@ -153,8 +154,9 @@ def asking(
     # Without the engine's DNS in between, some programs query all listed servers at once.
     named = () if networking.mode == "bridge" else _fallbacks(networking)
     is_closed, may_route = _is_closed(container, attachments), container.security.may_change_routes
-    has_none = networking.mode == "bridge" or (is_closed and not may_route)
-    others = named or (() if has_none else resolver.others)
+    if is_closed and not may_route:  # each lookup would wait for those that it cannot reach
+        named = tuple(one for one in named if _is_inside(one, networking, resolver))
+    others = named or (() if is_closed or networking.mode == "bridge" else resolver.others)
     search = networking.dns_search
     if not _finds_short_names(networking):
         own = search_domains(AppKey(replica.environment, replica.app))
@@ -173,10 +175,19 @@ def asking(
 
 def _is_closed(container: ContainerSpec, attachments: Sequence[Attachment]) -> bool:
     """Whether all its networks are internal. One that differs from the manifest may be open."""
-    internal = {one.name for one in container.networking.networks if one.internal}
+    internal = {
+        one.name for one in container.networking.networks if one.internal and not one.external
+    }
     is_declared = internal.issuperset(container.networks or (DEFAULT_NETWORK,))
     is_sure = not container.networking.mode and not any(one.difference for one in attachments)
     return is_declared and is_sure
+
+
+def _is_inside(server: str, networking: Networking, resolver: Resolver) -> bool:
+    """Whether a server is in the container, a service, or on a network with a declared subnet."""
+    declared = (pool.subnet for one in networking.networks for pool in one.ipam.pools)
+    blocks = filter(None, ("127.0.0.0/8", "::1/128", resolver.network, *declared))
+    return any(ip_address(server) in ip_network(one, strict=False) for one in blocks)
 
 
 def _fallbacks(networking: Networking) -> tuple[str, ...]:
