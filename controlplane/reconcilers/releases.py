@@ -189,7 +189,7 @@ def _relapses(survey: Survey, release: Release) -> Iterator[RollBack]:
         return
     for service in dying:
         fault = relapse(survey, first, service)
-        if fault is not None and not started_again.was_stopped_since(survey.state, first, service):
+        if fault is not None and not started_again.has_stopped_some(survey.state, first):
             yield rollback_for(survey, release, service, fault)
             return
 

@@ -17,6 +17,7 @@ from controlplane.state.diffs import by_name
 from controlplane.state.former_revisions import is_off, last_done
 from controlplane.state.last_tasks import is_periodic
 from controlplane.state.tables import Release, Service, State
+from orb.ids import ServiceKey
 from orb.lifecycle import ReleaseStatus
 from orb.spec import FailureAction, RestartCondition
 
@@ -38,12 +39,15 @@ def why_it_ends(survey: Survey, release: Release, services: Sequence[Service]) -
     return f"{why_failed(release, failing[0][1]).why}; it has run before, and is tried again"
 
 
-def was_stopped_since(state: State, release: Release, service: Service) -> bool:
-    """Whether a later release has scaled the service to 0. Its failures since then are those of a
-    new start, and say nothing about the version of that *release*."""
-    later = (one for one in state.releases[release.app].values() if one.number > release.number)
-    specs = (by_name(one.spec).get(service.key.service) for one in later)
-    return any(one is not None and is_off(one) for one in specs)
+def has_stopped_some(state: State, release: Release) -> bool:
+    """Whether a later release has stopped a service with data, or one that runs again. Failures
+    since then may be due to that, and say nothing about the version of this *release*. A service
+    that stays off may just have been replaced by the failing one."""
+    later = [one for one in state.releases[release.app].values() if one.number > release.number]
+    were_on = {one.name for one in release.spec.services if not is_off(one)}
+    stopped = were_on & {one.name for each in later for one in each.spec.services if is_off(one)}
+    services = (state.services[ServiceKey(*release.app, name)] for name in stopped)
+    return any(one.is_stateful or not is_off(one.spec) for one in services)
 
 
 def _failed(survey: Survey, release: Release, service: Service) -> Sequence[Place]:

@@ -6,7 +6,7 @@ import pytest
 
 from orb.lifecycle import ReleaseStatus
 from orb.spec import RestartCondition, RestartPolicy
-from tests.factories import a_service_spec
+from tests.factories import a_service_spec, a_task_spec, a_volume
 from tests.reconcilers.settling import failed
 from tests.reconcilers.test_joiners import Real
 
@@ -118,24 +118,39 @@ def test_one_with_limited_attempts_returns_to_0():
     assert (running(toy), toy.release()[:2]) == ([], (4, ReleaseStatus.DONE))
 
 
-def test_slow_crashes_after_the_start_are_no_relapse_of_the_release_before_the_stop():
+@pytest.mark.parametrize(
+    ("stopped", "returns", "image"),
+    [
+        ("web", True, "web:2"),
+        ("db", True, "web:2"),
+        ("db", False, "web:2"),
+        ("blue", True, "web:2"),
+        ("blue", False, "web:1"),
+    ],
+)
+def test_slow_crashes_after_a_stop_are_no_relapse_of_the_release_before(stopped, returns, image):
     """That rollback would also return a database to its former volume."""
-    new = a_service_spec(image="web:2", replicas=1, restart=RestartPolicy())
+    db = a_service_spec("db", replicas=1, task=a_task_spec(mounts=(a_volume(),)))
+    old, new = (
+        a_service_spec(image=one, replicas=1, restart=RestartPolicy()) for one in ("web:1", "web:2")
+    )
     toy = Real(nodes=2)
-    toy.apply_app(WEB)
+    toy.apply_app(old, db, BLUE)
     toy.run(60, 2_000)
-    toy.apply_app(new)
+    toy.apply_app(new, db, BLUE)
     while toy.release()[1] is not ReleaseStatus.DONE:
         toy.run(1)
-    toy.apply_app(replace(new, replicas=0))
+    toy.apply_app(*(replace(one, replicas=int(one.name != stopped)) for one in (new, db, BLUE)))
     toy.run(4)
     until = toy.now + 210_000
 
     def waits_a_minute(task):
         is_due = task.served_since and task.served_since + 60_000 < toy.now < until
-        return failed(task) if is_due else None
+        return failed(task) if is_due and task.replica.service == "web" else None
 
     toy.behaviour = waits_a_minute
-    toy.apply_app(new)
+    if returns:
+        toy.apply_app(new, db, BLUE)
     toy.run(300, 2_000)
-    assert (running(toy), toy.release()[:2]) == (["web/1"], (4, ReleaseStatus.DONE))
+    tasks = (one for one in toy.state.tasks.values() if one.ready and one.replica.service == "web")
+    assert [toy.state.spec_of(one).container.image for one in tasks] == [image]
