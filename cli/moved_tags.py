@@ -22,17 +22,19 @@ def with_moved_tag(
     does Orb for `pull_policy: missing`. Without that, it warns if the services have data."""
     name, own = normal_name(question.image), {one.name for one in services}
     same = {key: one for key, one in running.items() if _is_pulled_as(one, name, question.platform)}
-    same = {key: same[key] for key in own & same.keys()} or same
+    has_newest = any(pin.is_same(one.digest) for one in same.values())
+    same = {key: same[key] for key in own & same.keys()} or ({} if has_newest else same)
     older = sorted(key for key, one in same.items() if not pin.is_same(one.digest))
     if "@" not in pin.digest or pin.is_unconfirmed or not older:
         return pin
     if _is_kept(app, name) and question.pull_policy != "never" and not is_wanted(question, pin):
+        option = f"--platform {question.platform} " if question.platform else ""
         note(
             f"{question.image}: keeping the image that runs, because of `pull_policy: missing`. "
-            f"Its registry has another one; `docker pull {question.image}` before `apply` deploys "
-            "that"
+            f"Its registry has another one; `docker pull {option}{question.image}` before `apply` "
+            "deploys that"
         )
-        return Pin(same[older[0]].digest, is_kept=True)
+        return Pin(pin.digest if has_newest else same[older[0]].digest, is_kept=True)
     at_risk = [one.name for one in services if one.name in older and _writes_data(one)]
     if at_risk and question.pull_policy in {"", "missing"} and not is_wanted(question, pin):
         note(

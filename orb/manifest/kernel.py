@@ -37,9 +37,9 @@ def read_kernel(entries: Entries, limits: Entries, context: Context) -> Kernel:
     if _USUAL_SHARES < shares <= _SHARES_OF_DOCKER:
         context.problems.warn(
             entries["cpu_shares"].node.place,
-            f"`cpu_shares: {shares}` raises the weight of this service: others have "
-            f"{_USUAL_SHARES} unless they reserve CPU, not {_SHARES_OF_DOCKER} as under Compose",
-            f"Write {shares // 10} for the same ratio, or reserve CPU instead.",
+            f"`cpu_shares: {shares}` is more than the {_USUAL_SHARES} of a service that reserves "
+            f"no CPU; under Compose, that has {_SHARES_OF_DOCKER}",
+            "If the values come from Compose, divide all of them by 10. Or reserve CPU instead.",
         )
     return Kernel(
         ulimits=read_ulimits(entries, context),

@@ -45,6 +45,6 @@ def _warn_of_lookups(service: ServiceSpec, app: AppSpec, context: Context) -> No
     if remedy:
         context.problems.warn(
             context.place(("services", service.name, "network_mode")),
-            f"if {service.name} has a tunnel, lookups bypass it: the node asks the `dns` servers",
+            f"if {service.name} has a tunnel, lookups do not use it to reach the `dns` servers",
             remedy,
         )

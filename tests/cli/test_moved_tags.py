@@ -35,6 +35,7 @@ def test_with_missing_only_a_pull_on_this_machine_updates_it(
         ({}, (), NEWER),
         ({"former-name": OLDER}, (), OLDER),
         ({"other": OLDER, "web": NEWER}, (), NEWER),
+        ({"other": OLDER, "third": NEWER}, (), NEWER),
         ({"web": OLDER}, ("platform: linux/amd64",), NEWER),
     ],
 )

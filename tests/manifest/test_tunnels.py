@@ -33,9 +33,9 @@ def test_a_vpn_client_with_sidecars_gets_a_warning(tmp_path, vpn, app, db, is_wa
 @pytest.mark.parametrize(("shares", "is_warned"), [(102, False), (512, True), (2048, False)])
 def test_a_weight_that_is_only_low_under_compose_gets_a_warning(tmp_path, shares, is_warned):
     warning = (
-        "compose.yaml:1:38: warning: `cpu_shares: 512` raises the weight of this service: others "
-        "have 102 unless they reserve CPU, not 1024 as under Compose\n"
-        "  Write 51 for the same ratio, or reserve CPU instead."
+        "compose.yaml:1:38: warning: `cpu_shares: 512` is more than the 102 of a service that "
+        "reserves no CPU; under Compose, that has 1024\n"
+        "  If the values come from Compose, divide all of them by 10. Or reserve CPU instead."
     )
     text = f"services: {{a: {{image: i, cpu_shares: {shares}}}}}"
     assert warnings_of(tmp_path, text) == [warning] * is_warned
@@ -55,6 +55,6 @@ def test_lookups_that_bypass_a_tunnel_get_a_warning(tmp_path, vpn, app, remedy):
     text = (
         f"services:\n  vpn: {{{vpn}, image: i, cap_add: [NET_ADMIN]}}\n  app: {{image: i, {app}}}\n"
     )
-    said = "if vpn has a tunnel, lookups bypass it: the node asks the `dns` servers"
+    said = "if vpn has a tunnel, lookups do not use it to reach the `dns` servers"
     found = [one.partition(": warning: ")[2] for one in warnings_of(tmp_path, text)]
     assert found == [f"{said}\n  {remedy}"] * bool(remedy)
