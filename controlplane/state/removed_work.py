@@ -9,14 +9,14 @@ from typing import Final
 
 from controlplane.state import changed_work, counts, diffs, externals, release_tasks
 from controlplane.state.changed_work import is_server
-from controlplane.state.former_revisions import is_off
+from controlplane.state.former_revisions import data_of, is_off
 from controlplane.state.idle_work import has_run_and_is_idle, is_idle_work
 from controlplane.state.last_uses import has_completed
 from controlplane.state.tables import Release, Service, State
 from orb.combined_specs import limited, needed_by
 from orb.ids import AppKey, ServiceKey
 from orb.lifecycle import ReleaseStatus
-from orb.spec import AppSpec
+from orb.spec import AppSpec, ServiceSpec
 
 STAYS_REMOVED_RULES: Final = 3
 """Since these rules, an undo or rollback leaves out finished work that was removed since."""
@@ -164,6 +164,7 @@ def notes(state: State, then: Release, spec: AppSpec, named: _Named) -> Iterator
     for name in _returning(state, then, spec, named):
         if not is_off(known[name]):
             yield f"{name} runs again, although it had ended before it was removed"
+    yield from _warnings_of_named(state, spec, named)
     for name in sorted(known.keys() - named.keys()):
         service = state.services.get(ServiceKey(*then.app, name))
         if changed_work.would_repeat(state, then, known[name]):
@@ -175,6 +176,7 @@ def notes(state: State, then: Release, spec: AppSpec, named: _Named) -> Iterator
         others = sorted(set(needed_by([name], diffs.by_name(then.spec))) - known.keys() - {name})
         too = f", and {', '.join(others)} too" if others else ""
         how = f"`orbctl undo {then.app.app} {name} {number}` runs it again{too}"
+        how += _risk(diffs.by_name(then.spec)[name], spec)
         is_changed = name in diffs.by_name(
             state.releases[then.app][state.apps[then.app].release].spec
         )
@@ -184,6 +186,27 @@ def notes(state: State, then: Release, spec: AppSpec, named: _Named) -> Iterator
             else "it had ended before it was removed"
         )
         yield f"{name} is left out: {why}; {how}"
+
+
+def _warnings_of_named(state: State, spec: AppSpec, named: _Named) -> Iterator[str]:
+    known = diffs.by_name(spec)
+    for name, source in named.items():
+        is_back = name in known and name in _removed_since(state, source)
+        is_gone = ServiceKey(*source.app, name) not in state.services
+        if is_back and is_gone and (risk := _risk(known[name], spec)):
+            yield f"warning: {name} had ended before it was removed, and runs again{risk}"
+
+
+def _risk(work: ServiceSpec, spec: AppSpec) -> str:
+    """The end of a sentence, if the *work* writes to data of servers in *spec*; else empty."""
+    container = work.task.container
+    mounts = tuple(one for one in container.mounts if not one.read_only)
+    written = set(data_of(replace(work.task, container=replace(container, mounts=mounts))))
+    servers = (one for one in spec.services if is_server(one) and one.name != work.name)
+    users = [one.name for one in servers if written.intersection(data_of(one.task))]
+    if not users or is_server(work) or is_off(work):
+        return ""
+    return f", which can overwrite newer data of {', '.join(users[:NAMES_MAX])}"
 
 
 def note_of_rollback(state: State, then: Release, spec: AppSpec, option: str = "") -> str:
@@ -201,7 +224,7 @@ def note_of_rollback(state: State, then: Release, spec: AppSpec, option: str = "
     undo = f"orbctl undo {then.app.app} {first} {then.number}{option}"
     return (
         f"; the rollback leaves out finished work: {', '.join(names[:NAMES_MAX])}"
-        f"{more} (`{undo}` runs {first} again)"
+        f"{more} (`{undo}` runs {first} again{_risk(known[first], spec)})"
     )
 
 

@@ -29,6 +29,8 @@ from tests.factories import (
     a_replica_key,
     a_service_key,
     a_service_spec,
+    a_task_spec,
+    a_volume,
     an_app_with_files,
     with_files,
 )
@@ -394,3 +396,21 @@ def test_what_failed_at_its_first_run_is_a_server_only_if_it_may_have_listened(i
     toy.do(UndoRelease(app=SHOP, to=1))
     toy.run(60)
     assert len(started) == runs
+
+
+@pytest.mark.parametrize("read_only", [False, True])
+def test_an_undo_says_that_work_which_returns_can_overwrite_the_data_of_a_server(read_only):
+    def mounting(spec, image, volume):
+        return replace(spec, task=a_task_spec(image=image, mounts=(volume,)))
+
+    toy = a_toy()
+    seed = mounting(JOB, "app:v1", replace(a_volume(), read_only=read_only))
+    toy.apply_app(seed, mounting(WEB, "app:v1", a_volume()))
+    toy.run(60)
+    toy.apply_app(mounting(WEB, "app:v2", a_volume()))
+    toy.run(60)
+    risk = "" if read_only else ", which can overwrite newer data of web"
+    assert NOTE + risk in do(toy.state, UndoRelease(app=SHOP)).details
+    details = do(toy.state, UndoRelease(app=SHOP, to=1, services=("seed",))).details
+    warning = f"warning: seed had ended before it was removed, and runs again{risk}"
+    assert [one for one in details if "warning" in one] == [warning] * (not read_only)
