@@ -155,7 +155,7 @@ def test_postgres_does_not_give_way_to_an_empty_or_former_primary(
     db.start("db2", "db3")
     for name in ("db2", "db3"):
         db.refuses(name, *IS_STANDBY)
-        assert "orbctl exec db1 -- start-postgres rejoin" in db.log(name)
+        assert "orbctl exec -e THIS_ENVIRONMENT db1 -- start-postgres rejoin" in db.log(name)
     db.run("db1", "start-postgres", "rejoin")
     db.says("", "db2", *PSQL, "INSERT INTO orders VALUES (3)")
     db.says("1 2 3", "db1", *ROWS)
@@ -168,7 +168,7 @@ def test_postgres_keeps_each_copy_that_it_gives_up(postgres: Members) -> None:
     db.says("1 2", "db3", *ROWS)
     db.start("db1")
     db.refuses("db1", *IS_STANDBY)
-    assert "orbctl exec db3 -- pg_ctl promote" in db.log("db1")
+    assert "orbctl exec -e THIS_ENVIRONMENT db3 -- pg_ctl promote" in db.log("db1")
     db.run("db3", "pg_ctl", "promote")
     db.says("1 2", "db1", *ROWS)
     db.run("db1", "start-postgres", "rejoin")
