@@ -69,7 +69,7 @@ def _is_proven(state: State, release: Release, service: Service) -> bool:
     specs = (by_name(one.spec).get(service.key.service) for one in done)
     last = next((one for one in specs if one is None or not is_off(one)), None)
     is_same = last is not None and last.task.runs_as(service.spec.task)
-    return is_same and service.is_open and not service.untried_after
+    return is_same and service.is_open
 
 
 def _keeps_trying(service: Service) -> bool:

@@ -81,3 +81,24 @@ def test_services_with_one_image_stay_on_one_version(orbctl, cluster, home, othe
     orbctl("apply", "-d")
     (asked,) = cluster.asked("Apply")
     assert [one.task.container.image_digest for one in asked.spec.services] == [expected] * 2
+
+
+@pytest.mark.usefixtures("engine")
+def test_a_new_service_gets_the_newest_image_that_the_app_runs(orbctl, cluster, home):
+    services_run(cluster, {"web": NEWER, "worker": OLDER})
+    cluster.images[IMAGE] = pb.ImageAnswer(pin=NEWER)
+    write(home, f"image: {IMAGE}", "pull_policy: missing")
+    for name in ("worker", "xtra"):
+        add_service(home, f"{name}: {{image: '{IMAGE}', pull_policy: missing}}")
+    orbctl("apply", "-d")
+    (asked,) = cluster.asked("Apply")
+    pins = [one.task.container.image_digest for one in asked.spec.services]
+    assert pins == [NEWER, OLDER, NEWER]
+
+
+@pytest.mark.usefixtures("engine")
+def test_with_missing_a_pushed_build_is_deployed_from_a_machine_without_it(orbctl, cluster, home):
+    runs(cluster, IMAGE, OLDER)
+    cluster.images[IMAGE] = pb.ImageAnswer(pin=NEWER)
+    write(home, f"image: {IMAGE}", "build: .", "pull_policy: missing")
+    assert (orbctl("apply").exit_code, pinned(cluster)) == (0, (NEWER, ""))

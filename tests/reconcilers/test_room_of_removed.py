@@ -296,3 +296,16 @@ def test_a_task_of_another_app_that_waits_for_the_room_does_not_keep_the_release
     toy.apply_app(service("new", 40, mounts=(a_volume(),)))
     toy.run(20)
     assert serving(toy) == ["api", "new"]
+
+
+def test_the_release_leaves_room_that_is_reserved_beside_its_own():
+    api, gate = service("api", 10), service("gate", 1, placement=NOWHERE)
+    side = joining("side", "api", replicas=1, needs=some_resources(cpus=30))
+    toy = cluster(service("old", 20, mounts=(a_volume(),)))
+    blog(toy, api)
+    toy.apply_app(service("new", 70, mounts=(a_volume(),)))
+    toy.run(10)
+    blog(toy, api, gate, replace(side, depends_on=(Dependency(service="gate"),)))
+    toy.apply_app(service("new", 40, mounts=(a_volume(),)))
+    toy.run(10)
+    assert serving(toy) == ["api"]

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from orb.lifecycle import ReleaseStatus
-from orb.spec import RestartCondition, RestartPolicy
+from orb.spec import FailureAction, RestartCondition, RestartPolicy
 from tests.factories import a_service_spec, a_task_spec, a_volume
 from tests.reconcilers.settling import failed
 from tests.reconcilers.test_joiners import Real
@@ -154,3 +154,19 @@ def test_slow_crashes_after_a_stop_are_no_relapse_of_the_release_before(stopped,
     toy.run(300, 2_000)
     tasks = (one for one in toy.state.tasks.values() if one.ready and one.replica.service == "web")
     assert [toy.state.spec_of(one).container.image for one in tasks] == [image]
+
+
+def test_replicas_that_are_added_to_a_running_service_are_rolled_back():
+    toy = Real(nodes=2)
+    toy.apply_app(WEB)
+    toy.run(60)
+    toy.behaviour = lambda task: failed(task) if task.replica.number == 2 else None
+    toy.apply_app(replace(WEB, replicas=2))
+    toy.run(100, 2_000)
+    assert (running(toy), toy.release()[:2]) == (["web/1"], (3, ReleaseStatus.DONE))
+
+
+def test_a_service_that_asks_for_a_pause_gets_it():
+    web = replace(WEB, update=replace(WEB.update, failure_action=FailureAction.PAUSE))
+    toy = started((web,), (replace(web, replicas=0),), (web,))
+    assert toy.release()[:2] == (3, ReleaseStatus.PAUSED)
