@@ -14,7 +14,7 @@ from controlplane.reconcilers.survey import Survey
 from controlplane.state import counts
 from controlplane.state.changed_work import is_server
 from controlplane.state.diffs import by_name
-from controlplane.state.former_revisions import is_off, last_done
+from controlplane.state.former_revisions import data_of, is_off, last_done
 from controlplane.state.last_tasks import is_periodic
 from controlplane.state.tables import Release, Service, State
 from orb.ids import ServiceKey
@@ -40,14 +40,17 @@ def why_it_ends(survey: Survey, release: Release, services: Sequence[Service]) -
 
 
 def has_stopped_some(state: State, release: Release) -> bool:
-    """Whether a later release has stopped a service with data, or one that runs again. Failures
-    since then may be due to that, and say nothing about the version of this *release*. A service
-    that stays off may just have been replaced by the failing one."""
+    """Whether later releases have stopped a service with data, or one that was off in these
+    runs now. Failures since then may be due to that, and say nothing about the version of this
+    *release*. A service that stays off may just have been replaced by the failing one."""
     later = [one for one in state.releases[release.app].values() if one.number > release.number]
     were_on = {one.name for one in release.spec.services if not is_off(one)}
-    stopped = were_on & {one.name for each in later for one in each.spec.services if is_off(one)}
+    stopped = {one.name for each in later for one in each.spec.services if is_off(one)}
     services = (state.services[ServiceKey(*release.app, name)] for name in stopped)
-    return any(one.is_stateful or not is_off(one.spec) for one in services)
+    return any(
+        not is_off(one.spec) or (one.key.service in were_on and data_of(one.spec.task))
+        for one in services
+    )
 
 
 def _failed(survey: Survey, release: Release, service: Service) -> Sequence[Place]:

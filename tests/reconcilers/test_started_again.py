@@ -4,8 +4,10 @@ from dataclasses import replace
 
 import pytest
 
+from controlplane.reconcilers.started_again import has_stopped_some
+from orb.ids import AppKey
 from orb.lifecycle import ReleaseStatus
-from orb.spec import FailureAction, RestartCondition, RestartPolicy
+from orb.spec import FailureAction, Mount, MountKind, RestartCondition, RestartPolicy
 from tests.factories import a_service_spec, a_task_spec, a_volume
 from tests.reconcilers.settling import failed
 from tests.reconcilers.test_joiners import Real
@@ -124,6 +126,7 @@ def test_one_with_limited_attempts_returns_to_0():
         ("web", True, "web:2"),
         ("db", True, "web:2"),
         ("db", False, "web:2"),
+        ("files", False, "web:2"),
         ("blue", True, "web:2"),
         ("blue", False, "web:1"),
     ],
@@ -131,16 +134,18 @@ def test_one_with_limited_attempts_returns_to_0():
 def test_slow_crashes_after_a_stop_are_no_relapse_of_the_release_before(stopped, returns, image):
     """That rollback would also return a database to its former volume."""
     db = a_service_spec("db", replicas=1, task=a_task_spec(mounts=(a_volume(),)))
+    bind = Mount(kind=MountKind.BIND, source="/srv/files", target="/data")
+    others = db, BLUE, a_service_spec("files", replicas=1, mounts=(bind,))
     old, new = (
         a_service_spec(image=one, replicas=1, restart=RestartPolicy()) for one in ("web:1", "web:2")
     )
     toy = Real(nodes=2)
-    toy.apply_app(old, db, BLUE)
+    toy.apply_app(old, *others)
     toy.run(60, 2_000)
-    toy.apply_app(new, db, BLUE)
+    toy.apply_app(new, *others)
     while toy.release()[1] is not ReleaseStatus.DONE:
         toy.run(1)
-    toy.apply_app(*(replace(one, replicas=int(one.name != stopped)) for one in (new, db, BLUE)))
+    toy.apply_app(*(replace(one, replicas=int(one.name != stopped)) for one in (new, *others)))
     toy.run(4)
     until = toy.now + 210_000
 
@@ -150,7 +155,7 @@ def test_slow_crashes_after_a_stop_are_no_relapse_of_the_release_before(stopped,
 
     toy.behaviour = waits_a_minute
     if returns:
-        toy.apply_app(new, db, BLUE)
+        toy.apply_app(new, *others)
     toy.run(300, 2_000)
     tasks = (one for one in toy.state.tasks.values() if one.ready and one.replica.service == "web")
     assert [toy.state.spec_of(one).container.image for one in tasks] == [image]
@@ -170,3 +175,15 @@ def test_a_service_that_asks_for_a_pause_gets_it():
     web = replace(WEB, update=replace(WEB.update, failure_action=FailureAction.PAUSE))
     toy = started((web,), (replace(web, replicas=0),), (web,))
     assert toy.release()[:2] == (3, ReleaseStatus.PAUSED)
+
+
+def test_so_are_those_of_a_new_version_whose_services_are_started_one_by_one():
+    new = a_service_spec(image="web:2", replicas=1, restart=RestartPolicy())
+    toy = Real(nodes=2)
+    toy.apply_app(WEB, BLUE)
+    toy.run(60, 2_000)
+    for web, blue in ((0, 0), (0, 1), (1, 1)):
+        toy.apply_app(replace(new, replicas=web), replace(BLUE, replicas=blue))
+        while toy.release()[1] is not ReleaseStatus.DONE:
+            toy.run(1)
+    assert has_stopped_some(toy.state, toy.state.releases[AppKey("default", "shop")][2])
