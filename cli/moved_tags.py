@@ -22,9 +22,9 @@ def with_moved_tag(
     does Orb for `pull_policy: missing`. Without that, it warns if the services have data."""
     name, own = normal_name(question.image), {one.name for one in services}
     same = {key: one for key, one in running.items() if _is_pulled_as(one, name, question.platform)}
-    has_newest = any(pin.is_same(one.digest) for one in same.values())
-    same = {key: same[key] for key in own & same.keys()} or ({} if has_newest else same)
-    older = sorted(key for key, one in same.items() if not pin.is_same(one.digest))
+    of_new = _of_new_services(pin, same, app)
+    pins = {key: same[key].digest if key in same else of_new for key in own}
+    older = sorted(key for key, digest in pins.items() if not pin.is_same(digest))
     if "@" not in pin.digest or pin.is_unconfirmed or not older:
         return pin
     if _is_kept(app, name) and question.pull_policy != "never" and not is_wanted(question, pin):
@@ -34,7 +34,7 @@ def with_moved_tag(
             f"Its registry has another one; `docker pull {option}{question.image}` before `apply` "
             "deploys that"
         )
-        return Pin(pin.digest if has_newest else same[older[0]].digest, is_kept=True)
+        return Pin(of_new, is_kept=True)
     at_risk = [one.name for one in services if one.name in older and _writes_data(one)]
     if at_risk and question.pull_policy in {"", "missing"} and not is_wanted(question, pin):
         note(
@@ -43,6 +43,14 @@ def with_moved_tag(
             "  → name an exact version, or write `pull_policy: missing` to keep the image that runs"
         )
     return pin
+
+
+def _of_new_services(pin: Pin, running: Mapping[str, RunningImage], app: AppSpec) -> str:
+    """The digest that a service keeps if it does not run the image yet: the newest that others run.
+    It may be a renamed one, so those that the app loses come first."""
+    gone = running.keys() - {one.name for one in app.services}
+    digests = [running[name].digest for name in sorted(gone or running)]
+    return digests[0] if digests and not any(map(pin.is_same, digests)) else pin.digest
 
 
 def _is_kept(app: AppSpec, name: str) -> bool:

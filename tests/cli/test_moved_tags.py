@@ -97,6 +97,17 @@ def test_a_new_service_gets_the_newest_image_that_the_app_runs(orbctl, cluster, 
 
 
 @pytest.mark.usefixtures("engine")
+def test_a_renamed_service_keeps_its_image_beside_one_with_the_newest(orbctl, cluster, home):
+    services_run(cluster, {"former-name": OLDER, "worker": NEWER})
+    cluster.images[IMAGE] = pb.ImageAnswer(pin=NEWER)
+    write(home, f"image: {IMAGE}", "pull_policy: missing")
+    add_service(home, f"worker: {{image: '{IMAGE}', pull_policy: missing}}")
+    orbctl("apply", "-d")
+    (asked,) = cluster.asked("Apply")
+    assert [one.task.container.image_digest for one in asked.spec.services] == [OLDER, NEWER]
+
+
+@pytest.mark.usefixtures("engine")
 def test_with_missing_a_pushed_build_is_deployed_from_a_machine_without_it(orbctl, cluster, home):
     runs(cluster, IMAGE, OLDER)
     cluster.images[IMAGE] = pb.ImageAnswer(pin=NEWER)
