@@ -14,6 +14,7 @@ from controlplane.state.idle_work import has_run_and_is_idle, is_idle_work
 from controlplane.state.last_uses import has_completed
 from controlplane.state.tables import Release, Service, State
 from orb.combined_specs import limited, needed_by
+from orb.data_folders import runs_database
 from orb.ids import AppKey, ServiceKey
 from orb.lifecycle import ReleaseStatus
 from orb.spec import AppSpec, ServiceSpec
@@ -163,7 +164,8 @@ def notes(state: State, then: Release, spec: AppSpec, named: _Named) -> Iterator
     known = diffs.by_name(spec)
     for name in _returning(state, then, spec, named):
         if not is_off(known[name]):
-            yield f"{name} runs again, although it had ended before it was removed"
+            risk = _risk(known[name], spec)
+            yield f"{name} runs again, although it had ended before it was removed{risk}"
     yield from _warnings_of_named(state, spec, named)
     for name in sorted(known.keys() - named.keys()):
         service = state.services.get(ServiceKey(*then.app, name))
@@ -202,8 +204,13 @@ def _risk(work: ServiceSpec, spec: AppSpec) -> str:
     container = work.task.container
     mounts = tuple(one for one in container.mounts if not one.read_only)
     written = set(data_of(replace(work.task, container=replace(container, mounts=mounts))))
-    servers = (one for one in spec.services if is_server(one) and one.name != work.name)
-    users = [one.name for one in servers if written.intersection(data_of(one.task))]
+    others = (one for one in spec.services if one.name != work.name)
+    users = [
+        one.name
+        for one in others
+        if is_server(one) or runs_database(one.task)
+        if any(f"{data}/".startswith(f"{top}/") for data in data_of(one.task) for top in written)
+    ]
     if not users or is_server(work) or is_off(work):
         return ""
     return f", which can overwrite newer data of {', '.join(users[:NAMES_MAX])}"

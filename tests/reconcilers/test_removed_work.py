@@ -17,6 +17,8 @@ from orb.spec import (
     Dependency,
     FailureAction,
     Mode,
+    Mount,
+    MountKind,
     Port,
     RestartCondition,
     ServiceSpec,
@@ -414,3 +416,18 @@ def test_an_undo_says_that_work_which_returns_can_overwrite_the_data_of_a_server
     details = do(toy.state, UndoRelease(app=SHOP, to=1, services=("seed",))).details
     warning = f"warning: seed had ended before it was removed, and runs again{risk}"
     assert [one for one in details if "warning" in one] == [warning] * (not read_only)
+
+
+@pytest.mark.parametrize(("folder", "is_told"), [("/srv/pg", True), ("/srv/p", False)])
+def test_a_folder_above_that_of_the_server_counts(folder, is_told):
+    def binding(spec, source, image="app:v1"):
+        bind = Mount(kind=MountKind.BIND, source=source, target="/data")
+        return replace(spec, task=a_task_spec(image=image, mounts=(bind,)))
+
+    toy = a_toy()
+    toy.apply_app(binding(JOB, folder), binding(WEB, "/srv/pg/17"))
+    toy.run(60)
+    toy.apply_app(binding(WEB, "/srv/pg/17", "app:v2"))
+    toy.run(60)
+    risk = ", which can overwrite newer data of web" * is_told
+    assert NOTE + risk in do(toy.state, UndoRelease(app=SHOP)).details
