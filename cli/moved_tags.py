@@ -22,7 +22,11 @@ def with_moved_tag(
     does Orb for `pull_policy: missing`. Without that, it warns if the services have data."""
     name, own = normal_name(question.image), {one.name for one in services}
     same = {key: one for key, one in running.items() if _is_pulled_as(one, name, question.platform)}
-    of_new = _of_new_services(pin, same, app)
+    # A new service may be a renamed one. If the others differ, a guess could be a downgrade.
+    known = {one.digest for one in running.values() if one.name == name}
+    of_new = min(known) if same and len(known) == 1 else pin.digest
+    if len(known) > 1 and _is_kept(app, name):
+        _warn_of_new(question.image, [one for one in services if one.name not in running])
     pins = {key: same[key].digest if key in same else of_new for key in own}
     older = sorted(key for key, digest in pins.items() if not pin.is_same(digest))
     if "@" not in pin.digest or pin.is_unconfirmed or not older:
@@ -45,12 +49,12 @@ def with_moved_tag(
     return pin
 
 
-def _of_new_services(pin: Pin, running: Mapping[str, RunningImage], app: AppSpec) -> str:
-    """The digest that a service keeps if it does not run the image yet: the newest that others run.
-    It may be a renamed one, so those that the app loses come first."""
-    gone = running.keys() - {one.name for one in app.services}
-    digests = [running[name].digest for name in sorted(gone or running)]
-    return digests[0] if digests and not any(map(pin.is_same, digests)) else pin.digest
+def _warn_of_new(image: str, services: Sequence[ServiceSpec]) -> None:
+    for one in filter(_writes_data, services):
+        note(
+            f"warning: {one.name} gets the newest {image}, because the app runs several images of "
+            "that name: if it takes over data, name an exact version"
+        )
 
 
 def _is_kept(app: AppSpec, name: str) -> bool:

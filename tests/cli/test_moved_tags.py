@@ -97,14 +97,14 @@ def test_a_new_service_gets_the_newest_image_that_the_app_runs(orbctl, cluster, 
 
 
 @pytest.mark.usefixtures("engine")
-def test_a_renamed_service_keeps_its_image_beside_one_with_the_newest(orbctl, cluster, home):
+def test_a_new_service_with_data_is_warned_if_the_app_runs_several_images(orbctl, cluster, home):
     services_run(cluster, {"former-name": OLDER, "worker": NEWER})
     cluster.images[IMAGE] = pb.ImageAnswer(pin=NEWER)
-    write(home, f"image: {IMAGE}", "pull_policy: missing")
+    write(home, f"image: {IMAGE}", "pull_policy: missing", "volumes: [/data]")
     add_service(home, f"worker: {{image: '{IMAGE}', pull_policy: missing}}")
-    orbctl("apply", "-d")
+    assert f"warning: web gets the newest {IMAGE}, because" in orbctl("apply", "-d").stderr
     (asked,) = cluster.asked("Apply")
-    assert [one.task.container.image_digest for one in asked.spec.services] == [OLDER, NEWER]
+    assert [one.task.container.image_digest for one in asked.spec.services] == [NEWER, NEWER]
 
 
 @pytest.mark.usefixtures("engine")
