@@ -67,7 +67,7 @@ def runs_alone(service: ServiceSpec) -> bool:
 def runs_database(task: TaskSpec) -> bool:
     """Whether it surely is a database whose next task gets the same bound folder. The lock of
     PostgreSQL holds only inside of one container, so two would run on its files."""
-    return any(_own_folders(task))
+    return any(own_folders(task))
 
 
 def database_volumes(task: TaskSpec) -> Iterator[Mount]:
@@ -112,11 +112,32 @@ def may_be_shared(mount: Mount) -> bool:
 
 def share_database(one: TaskSpec, other: TaskSpec) -> bool:
     """Whether both surely are databases with the same bound folder."""
-    return not {*_own_folders(one)}.isdisjoint(_own_folders(other))
+    return not {*own_folders(one)}.isdisjoint(own_folders(other))
 
 
-def _own_folders(task: TaskSpec) -> Iterator[str]:
+def own_folders(task: TaskSpec) -> Iterator[str]:
+    """The bound folders in which it surely has a database."""
     return (one.source for one in _of_server(task, MountKind.BIND))
+
+
+def binds_for_databases(task: TaskSpec) -> Iterator[str]:
+    """The bound paths through which it may work on the files of a database, as its image or their
+    place in the container suggest."""
+    container = task.container
+    for one in container.mounts:
+        if one.kind is MountKind.BIND and _names_database(container.image, one.target):
+            yield one.source
+
+
+def databases_inside(tool: TaskSpec, database: TaskSpec) -> Iterator[str]:
+    """The folders of the *database* that the *tool* reaches through these binds."""
+    for top in binds_for_databases(tool):
+        yield from (one for one in own_folders(database) if f"{one}/".startswith(f"{top}/"))
+
+
+@lru_cache(maxsize=_BINDS_CACHED)
+def _names_database(image: str, target: str) -> bool:
+    return is_database_image(image) or bool(DATABASE.search(target))
 
 
 def _of_server(task: TaskSpec, kind: MountKind) -> Iterator[Mount]:
@@ -180,8 +201,7 @@ def _may_have_database(folder: str, target: str) -> bool:
 
 def has_database(task: TaskSpec, folder: str, target: str) -> bool:
     """Whether a known database has its files in the *folder*, which it has at *target*."""
-    is_known = is_database_image(task.container.image) or DATABASE.search(target)
-    return bool(is_known) and _may_have_database(folder, target)
+    return _names_database(task.container.image, target) and _may_have_database(folder, target)
 
 
 def writes_mnesia(task: TaskSpec) -> bool:

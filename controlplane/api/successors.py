@@ -12,14 +12,8 @@ from controlplane.api.successor_places import Places
 from controlplane.routing.sleepers import wakes
 from controlplane.state.cordons import keeps_data_users
 from controlplane.state.diffs import by_name
-from controlplane.state.former_revisions import (
-    is_off,
-    outgoing,
-    own_name,
-    sharers,
-    successors,
-    volumes_of,
-)
+from controlplane.state.exclusive import successors
+from controlplane.state.former_revisions import is_off, outgoing, own_name, sharers, volumes_of
 from controlplane.state.kept_databases import may_be_kept
 from controlplane.state.releases import current
 from controlplane.state.scaling import TURNED_OFF

@@ -6,14 +6,7 @@ from controlplane.reconcilers.data_moves import Services
 from controlplane.reconcilers.fitting import fits_after
 from controlplane.reconcilers.moving_databases import predecessors
 from controlplane.reconcilers.survey import Survey
-from controlplane.state.former_revisions import (
-    data_of,
-    folders_of,
-    is_off,
-    is_outgoing,
-    own_name,
-    volumes_of,
-)
+from controlplane.state.former_revisions import is_off, is_outgoing, own_name, volumes_of
 from controlplane.state.kept_databases import is_on_each_node, may_be_kept
 from controlplane.state.tables import Service, State, Task
 from orb.data_folders import runs_database
@@ -42,7 +35,7 @@ def data_in_use(survey: Survey, service: Service) -> str | None:
 
 def holders_of_data(survey: Survey, service: Service) -> Iterator[Task]:
     """The tasks for which `data_in_use` waits."""
-    wanted = frozenset((*volumes_of(service.spec.task), *folders_of(service.spec)))
+    wanted = survey.reached.claimed_by(service)
     if wanted:
         yield from _holders(survey, service, wanted, _leaving(survey, service))
         for data, tasks in _given_to_newest(survey, service, wanted):
@@ -72,7 +65,7 @@ def is_kept_outside(survey: Survey, service: Service, ring: Services) -> bool:
     """Whether a task that was not yet told to stop has data of the service, and belongs to none of
     the services in *ring*, which exchange theirs. One that takes over data or ports of these
     does not count, if it can then be replaced: each would wait for the other."""
-    wanted = frozenset((*volumes_of(service.spec.task), *folders_of(service.spec)))
+    wanted = survey.reached.claimed_by(service)
     if not wanted:
         return False
     given = _given_to_newest(survey, service, wanted)
@@ -107,7 +100,7 @@ def _takes_from(survey: Survey, holder: ServiceKey, ring: Services) -> bool:
     if service is not None and _waits_for_ports(survey, service, ring):
         return True
     if app == next(iter(ring)).owner:
-        return service is not None and not left.isdisjoint(data_of(service.spec.task))
+        return service is not None and bool(left & survey.reached.of(app, service.spec.task))
     left &= {name for one, revision in old for name in _own_names(state.specs[one.key, revision])}
     return any(survey.takes(other, left) for other in survey.data_users(app, sorted(left)))
 
@@ -135,8 +128,7 @@ def waits_for_givers(survey: Survey, service: Service) -> bool:
     while it had no replicas, and still has to give it back. One whose new version waits for this
     service does not count, unless it stops for it (`keeps_down`): each would wait for the other.
     Only data of the open revision counts, because the newest one waits in `data_in_use`."""
-    spec = service.spec.task
-    wanted = frozenset((*volumes_of(spec), *folders_of(service.spec)))
+    wanted = survey.reached.claimed_by(service)
     if wanted and service.opened not in {0, service.revision}:
         wanted &= survey.data_moves.data(service.key, service.opened)
     if not wanted:
@@ -162,7 +154,7 @@ def _waits_for(state: State, task: Task, service: Service) -> bool:
 
 def keeps_down(survey: Survey, giver: Service, service: Service) -> bool:
     """Whether old tasks of the *giver* have data without which the service starts no task."""
-    wanted = frozenset((*volumes_of(service.spec.task), *folders_of(service.spec)))
+    wanted = survey.reached.claimed_by(service)
     given = _given(survey, service, wanted) if wanted and _is_down(survey.state, service) else ()
     return any(
         _is_in_use(survey, service, data, (one for one in tasks if one.replica.owner == giver.key))
@@ -236,6 +228,7 @@ def _held(survey: Survey, service: Service, task: Task) -> Iterator[str]:
     yield from _own_names(spec)
     if node is not None and (node.status is NodeStatus.READY or _may_run_database(survey, task)):
         yield from written_paths(spec)
+        yield from survey.reached.inside(task.replica.owner.owner, spec)
 
 
 def _may_run_database(survey: Survey, task: Task) -> bool:
@@ -271,9 +264,9 @@ def _given(
     """The *wanted* data that other services of the app no longer have, with their tasks that still
     use it. One that was scaled to zero has none. Data that it has shared with them only counts
     if the newest revision gains it."""
-    state, moves = survey.state, survey.data_moves
-    for other in survey.data_users(service.key.owner, wanted):
-        given = wanted if is_off(other.spec) else wanted.difference(data_of(other.spec.task))
+    state, moves, app = survey.state, survey.data_moves, service.key.owner
+    for other in survey.data_users(app, wanted):
+        given = wanted if is_off(other.spec) else wanted - survey.reached.of(app, other.spec.task)
         if other.key == service.key or not (given or service.key in moves.present_heirs(other)):
             continue
         for replica in state.replicas_in(other.key):

@@ -7,15 +7,9 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from itertools import chain
 from typing import Final
 
+from controlplane.reconcilers.reached_data import ReachedData
 from controlplane.reconcilers.replica_tasks import Place, is_over
-from controlplane.state.former_revisions import (
-    data_of,
-    folders_of,
-    is_off,
-    is_outgoing,
-    own_name,
-    volumes_of,
-)
+from controlplane.state.former_revisions import is_off, is_outgoing, own_name
 from controlplane.state.last_tasks import ended_by_itself
 from controlplane.state.tables import Replica, Service, SpecKey, State, Task
 from controlplane.state.written_volumes import may_meet
@@ -32,9 +26,13 @@ class DataMoves:
     """The data that moves between the services of a state."""
 
     def __init__(
-        self, state: State, data_users: Callable[[AppKey, Iterable[str]], Iterator[Service]]
+        self,
+        state: State,
+        reached: ReachedData,
+        data_users: Callable[[AppKey, Iterable[str]], Iterator[Service]],
     ) -> None:
         self._state = state
+        self._reached = reached
         self._data_users = data_users
         self._data: dict[SpecKey, frozenset[str]] = {}
         self._data_at: dict[tuple[AppKey, int], Mapping[str, frozenset[str]]] = {}
@@ -50,7 +48,7 @@ class DataMoves:
         """The data of a stored revision."""
         key = (service, revision)
         if key not in self._data:
-            self._data[key] = frozenset(data_of(self._state.specs[key]))
+            self._data[key] = self._reached.of(service.owner, self._state.specs[key])
         return self._data[key]
 
     def data_at(self, app: AppKey, release: int) -> Mapping[str, frozenset[str]] | None:
@@ -58,7 +56,7 @@ class DataMoves:
         kept, key = self._state.releases.get(app, {}).get(release), (app, release)
         if kept is not None and key not in self._data_at:
             specs = kept.spec.services
-            self._data_at[key] = {one.name: frozenset(data_of(one.task)) for one in specs}
+            self._data_at[key] = {one.name: self._reached.of(app, one.task) for one in specs}
         return self._data_at.get(key)
 
     def heirs(self, old: SpecKey) -> Mapping[ServiceKey, frozenset[str]]:
@@ -202,7 +200,7 @@ class DataMoves:
         if service.opened == service.revision:
             return NONE
         if service.key not in self._former_users:
-            data = frozenset((*volumes_of(service.spec.task), *folders_of(service.spec)))
+            data = self._reached.claimed_by(service)
             self._former_users[service.key] = {
                 other.key: other
                 for other in self._data_users(service.key.owner, data)

@@ -9,10 +9,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from controlplane.reconcilers.updated import keeps_new_version
+from controlplane.state.exclusive import folders_of
 from controlplane.state.former_revisions import (
     CLOSES_AGAIN_RULES,
     data_of,
-    folders_of,
     retained_revision,
     volumes_of,
 )

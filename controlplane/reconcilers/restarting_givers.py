@@ -11,7 +11,7 @@ from controlplane.reconcilers.data_in_use import has_left_data, named_for
 from controlplane.reconcilers.data_moves import Services
 from controlplane.reconcilers.replica_tasks import Place, is_over, next_try_at
 from controlplane.reconcilers.survey import NO_NODE_MS, Survey
-from controlplane.state.former_revisions import folders_of, own_name, volumes_of
+from controlplane.state.former_revisions import own_name
 from controlplane.state.tables import Service, SpecKey
 from orb.lifecycle import TaskState
 
@@ -41,7 +41,7 @@ def _other_givers(survey: Survey, service: Service) -> Iterator[tuple[Service, i
     """Givers whose update may begin but has not succeeded, as when its tasks find no node, and
     those of other apps; each with the revision that returns."""
     app, spec = service.key.owner, service.spec
-    for other in survey.data_users(app, (*volumes_of(spec.task), *folders_of(spec))):
+    for other in survey.data_users(app, sorted(survey.reached.claimed_by(service))):
         old = survey.retained_revision(other) if other.is_open else None
         if old and has_left_data(survey, service, service.revision, other, old):
             yield other, old

@@ -6,10 +6,11 @@ from functools import cached_property
 from itertools import chain
 
 from controlplane.reconcilers.data_moves import DataMoves
+from controlplane.reconcilers.reached_data import ReachedData
 from controlplane.reconcilers.sweep import PROVE_MS
 from controlplane.scheduler.data_nodes import folder_of_sidecars, home_of_group
 from controlplane.scheduler.spread import Crowd, Spread, Where, spread_over, where
-from controlplane.state.former_revisions import data_of, retained_revision
+from controlplane.state.former_revisions import retained_revision
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Node, Service, State, Task
 from controlplane.state.view import View
@@ -119,15 +120,20 @@ class TaskSurvey:
             for name in self.state.services_of_app.get(app, ()):
                 key = ServiceKey(*app, name)
                 for revision in self.state.revisions_of_service.get(key, ()):
-                    for each in data_of(self.state.specs[key, revision]):
+                    for each in self.data_moves.data(key, revision):
                         self._data_users[app].setdefault(each, {})[key] = None
         users = (self._data_users[app].get(each, ()) for each in data)
         yield from (self.state.services[key] for key in dict.fromkeys(chain.from_iterable(users)))
 
     @cached_property
+    def reached(self) -> ReachedData:
+        """The data that tasks can reach."""
+        return ReachedData(self.state)
+
+    @cached_property
     def data_moves(self) -> DataMoves:
         """The data that releases give from one service to another."""
-        return DataMoves(self.state, self.data_users)
+        return DataMoves(self.state, self.reached, self.data_users)
 
     def older_revision(self, service: Service) -> int | None:
         """The older revision of which the state accepts tasks, whether or not one could run.
@@ -138,9 +144,8 @@ class TaskSurvey:
 
     def left_data(self, service: Service, revision: int) -> frozenset[str]:
         """The data of an older revision that the service no longer has, or has in another role."""
-        spec = self.state.specs.get((service.key, revision))
-        had = () if spec is None or revision == service.revision else data_of(spec)
-        if not had:
+        moves, old = self.data_moves, (service.key, revision)
+        if revision == service.revision or old not in self.state.specs or not moves.data(*old):
             return frozenset()
-        handed = self.data_moves.heirs((service.key, revision)).values()
-        return frozenset(had).difference(data_of(service.spec.task)).union(*handed)
+        left = moves.data(*old) - self.reached.of(service.key.owner, service.spec.task)
+        return left.union(*moves.heirs(old).values())

@@ -3,23 +3,23 @@
 Also the services that a release removes: they keep serving until it is done.
 """
 
-from collections.abc import Hashable, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from itertools import islice
 from typing import Final
 
 from controlplane.state import diffs, externals, served
 from controlplane.state.choices import is_as_declared
+from controlplane.state.exclusive import successors
 from controlplane.state.failed_rollbacks import has_started, instead_of_bad, spec_before_rollback
 from controlplane.state.new_roles import still_sharing
 from controlplane.state.records import Rollout
 from controlplane.state.shares import is_in_steps, withdrawn_with
 from controlplane.state.suitability import without_newly_placed
 from controlplane.state.tables import RELEASES_PER_APP_MAX, Release, Service, State, Task
-from orb.data_folders import runs_alone
 from orb.ids import AppKey, Millis, ServiceKey
 from orb.lifecycle import Desired, ReleaseStatus
-from orb.spec import AppSpec, Mount, MountKind, PublishMode, ServiceSpec, TaskSpec
+from orb.spec import AppSpec, Mount, MountKind, ServiceSpec, TaskSpec
 from orb.work import written_paths
 
 HELD: Final = frozenset({ReleaseStatus.FAILED, ReleaseStatus.PAUSED})
@@ -32,8 +32,6 @@ CHECKS_RUNNING_SPEC_RULES: Final = 2
 only those of the last good one: a failed release may have added a volume."""
 CHECKS_RUNNING_TASKS_RULES: Final = 3
 """Since these rules, the resources of all running tasks count, also of older revisions."""
-FOLDERS_RULES: Final = 3
-"""Since these rules, folders of a node count as data, like named volumes."""
 PAUSES_SERVICES_RULES: Final = 3
 """Since these rules, a failure pauses only the services that fail, not their whole release."""
 CLOSES_AGAIN_RULES: Final = 3
@@ -350,37 +348,6 @@ def app_spec_of(state: State, key: ServiceKey) -> AppSpec | None:
     )
     newest = max(had, default=None)
     return None if newest is None else releases[newest].spec
-
-
-def successors(
-    state: State, old: ServiceSpec, beside: Mapping[str, ServiceSpec], spec: AppSpec
-) -> Iterator[ServiceSpec]:
-    """The services of *spec* that need an exclusive resource of *old*, and did not share it when
-    they were *beside* it."""
-    held = _exclusive(state, old)
-    for one in spec.services if held else ():
-        now = beside.get(one.name)
-        shared = frozenset() if now is None else _exclusive(state, now)
-        if held & _exclusive(state, one) - shared:
-            yield one
-
-
-def _exclusive(state: State, spec: ServiceSpec) -> frozenset[Hashable]:
-    """What two tasks on one node cannot share: data, and ports of the node."""
-    folders = folders_of(spec) if state.rules >= FOLDERS_RULES else ()
-    ports = (
-        (port.published, port.protocol)
-        for port in spec.task.ports
-        if port.published and port.mode is PublishMode.HOST
-    )
-    mode = spec.task.container.networking.mode
-    modes = [mode] if mode == "host" else ()
-    return frozenset((*spec.task.named_volumes, *folders, *ports, *modes))
-
-
-def folders_of(spec: ServiceSpec) -> tuple[str, ...]:
-    """The node paths that only one task may write to. Tasks that overlap share them on purpose."""
-    return written_paths(spec.task) if runs_alone(spec) else ()
 
 
 def data_of(spec: TaskSpec) -> tuple[str, ...]:

@@ -8,7 +8,8 @@ from typing import Final
 
 from controlplane.state import claims, diffs
 from controlplane.state.changed_work import would_repeat
-from controlplane.state.former_revisions import data_of, last_done, outgoing, successors
+from controlplane.state.exclusive import successors
+from controlplane.state.former_revisions import data_of, last_done, outgoing
 from controlplane.state.idle_work import is_idle_work
 from controlplane.state.tables import Service, State
 from orb.colocation import joined_by

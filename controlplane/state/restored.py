@@ -7,7 +7,8 @@ from typing import Final
 
 from controlplane.state import counts, diffs, externals, release_tasks, removed_work, served_targets
 from controlplane.state.commands import UndoRelease
-from controlplane.state.former_revisions import data_of, folders_of, is_off, last_done
+from controlplane.state.exclusive import folders_of
+from controlplane.state.former_revisions import data_of, is_off, last_done
 from controlplane.state.indexes import DISKS_RULES
 from controlplane.state.tables import Release, State
 from controlplane.state.undone_services import beside_others, in_circle_with
