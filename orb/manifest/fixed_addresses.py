@@ -3,7 +3,6 @@ bridge with the subnet of a network, and assigns the addresses of a LAN by itsel
 
 from collections.abc import Sequence
 from contextlib import suppress
-from ipaddress import ip_address
 from typing import Final
 
 from orb import constraints
@@ -15,7 +14,7 @@ from orb.spec import AppSpec, ServiceSpec
 
 _NODE_NAMES: Final = ("node.name", "node.hostname")
 _NAMING: Final = (constraints.Operator.EQUAL, constraints.Operator.IN)
-_TO_THE_LAN: Final = frozenset({"macvlan", "ipvlan"})
+TO_THE_LAN: Final = frozenset({"macvlan", "ipvlan"})
 _OWN_RANGES: Final = "use an external network that has another `--ip-range` on each node"
 
 
@@ -60,7 +59,7 @@ def warn_of_fixed_addresses(app: AppSpec, context: Context) -> None:
 def _note_hidden_addresses(app: AppSpec, context: Context) -> None:
     """A fixed address is often there for an allow list, as in `pg_hba.conf`."""
     for name, spec in context.networks.items():
-        on_it = [one for one in app.services if _is_on(one, name)]
+        on_it = [one for one in app.services if is_on(one, name)]
         fixed = next((one for one in on_it if _has_address(one, name)), None)
         if fixed and len(on_it) > 1 and spec.ipam.pools and spec.driver in {"", "bridge"}:
             other = next(one for one in on_it if one is not fixed)
@@ -77,7 +76,7 @@ def _warn_of_assigned_addresses(app: AppSpec, context: Context) -> None:
     for name, spec in context.networks.items():
         if not _is_lan(spec, context) or spec.ipam.driver:
             continue
-        on_it = [one for one in app.services if _is_on(one, name) and not one.is_job]
+        on_it = [one for one in app.services if is_on(one, name) and not one.is_job]
         if _may_spread([one for one in on_it if not _has_address(one, name)]):
             context.problems.warn(
                 context.place(("networks", name)),
@@ -87,51 +86,13 @@ def _warn_of_assigned_addresses(app: AppSpec, context: Context) -> None:
             )
 
 
-def warn_of_ports_on_networks(app: AppSpec, context: Context) -> None:
-    """Warn of ports that are closed or open against the expectation, because of their networks."""
-    _warn_of_ports_without_bridge(app, context)
-    _warn_of_ports_of_internal(app, context)
-
-
-def _warn_of_ports_without_bridge(app: AppSpec, context: Context) -> None:
-    """Warn of services whose ports nothing leads to: a node reaches containers only on bridges."""
-    for service in app.services:
-        drivers = {spec.driver for name, spec in context.networks.items() if _is_on(service, name)}
-        is_asked = service.ingress or any(one.published is not None for one in service.task.ports)
-        if is_asked and drivers and drivers <= _TO_THE_LAN:
-            context.problems.warn(
-                context.place(("services", service.name, "networks")),
-                f"published ports and `ingress` do not reach {service.name}: it has only "
-                "`macvlan` or `ipvlan` networks",
-                "Add the network `default`, or let clients use its address on the LAN.",
-            )
-
-
-def _warn_of_ports_of_internal(app: AppSpec, context: Context) -> None:
-    """Warn of ports that Docker would not publish, so that nobody may have noticed them."""
-    for service in app.services:
-        own = [spec for name, spec in context.networks.items() if _is_on(service, name)]
-        named = service.task.container.networks or (DEFAULT_NETWORK,)
-        if len(own) < len(named) or not all(spec.internal for spec in own):
-            continue
-        for number, port in enumerate(service.task.ports):
-            is_local = bool(port.host_ip) and ip_address(port.host_ip).is_loopback
-            if port.published is not None and not is_local:
-                context.problems.warn(
-                    context.place(("services", service.name, "ports", number)),
-                    f"other machines can reach the `ports` of {service.name}: Compose keeps them "
-                    "closed, because it has only `internal` networks",
-                    "Remove `ports`, or add a network that is not `internal`.",
-                )
-                break
-
-
 def _is_lan(spec: NetworkSpec, context: Context) -> bool:
     """Whether the network may join the containers of several nodes on one link."""
-    return not context.here and spec.driver in _TO_THE_LAN and "parent" in spec.driver_opts
+    return not context.here and spec.driver in TO_THE_LAN and "parent" in spec.driver_opts
 
 
-def _is_on(service: ServiceSpec, network: str) -> bool:
+def is_on(service: ServiceSpec, network: str) -> bool:
+    """Whether the service may have replicas on that network."""
     container = service.task.container
     is_named = network in (container.networks or (DEFAULT_NETWORK,))
     return is_named and not container.networking.mode and _most(service) > 0
@@ -171,7 +132,7 @@ def _is_apart(service: ServiceSpec, network: str, app: AppSpec, context: Context
         for other in app.services
         if other is not service
         and not is_step_of(other.name, service.name)
-        and _is_on(other, network)
+        and is_on(other, network)
     )
 
 

@@ -48,11 +48,12 @@ from orb.manifest.files import (
     warn_of_left_override,
     warn_of_misnamed,
 )
-from orb.manifest.fixed_addresses import warn_of_fixed_addresses, warn_of_ports_on_networks
+from orb.manifest.fixed_addresses import warn_of_fixed_addresses
 from orb.manifest.hardware import warn_of_hardware
 from orb.manifest.lasting_containers import warn_of_lasting_containers
 from orb.manifest.listed_files import listed_in, why_partial
 from orb.manifest.merge import once, without_directives
+from orb.manifest.network_ports import warn_of_ports_on_networks
 from orb.manifest.nodes import MapNode, Node
 from orb.manifest.ports import warn_of_mail_ports
 from orb.manifest.pre_start import with_jobs

@@ -113,3 +113,13 @@ def test_with_missing_a_pushed_build_is_deployed_from_a_machine_without_it(orbct
     cluster.images[IMAGE] = pb.ImageAnswer(pin=NEWER)
     write(home, f"image: {IMAGE}", "build: .", "pull_policy: missing")
     assert (orbctl("apply").exit_code, pinned(cluster)) == (0, (NEWER, ""))
+
+
+def test_no_tag_has_moved_while_the_registry_does_not_answer(orbctl, cluster, engine, home):
+    engine.add(IMAGE, ARCHIVE, NEWER)
+    services_run(cluster, {"web": OLDER, "other": NEWER})
+    cluster.images[IMAGE] = pb.ImageAnswer(why="timeout")
+    write(home, f"image: {IMAGE}", "volumes: ['/data']")
+    add_service(home, f"other: {{image: '{IMAGE}', volumes: ['/data']}}")
+    done = orbctl("apply")
+    assert (done.exit_code, WARNS in done.stderr) == (0, False)

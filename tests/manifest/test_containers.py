@@ -304,3 +304,14 @@ def test_an_image_that_is_built_has_the_name_that_compose_gives_it(
     assert (app.name, app.services[0].name) == ("my_shop", "Web")
     assert app.services[0].task.container.image == "my_shop-web"
     assert warnings_of(tmp_path, text) == []
+
+
+@pytest.mark.parametrize(("shares", "is_warned"), [(102, False), (512, True), (2048, False)])
+def test_a_weight_that_is_only_low_under_compose_gets_a_warning(tmp_path, shares, is_warned):
+    warning = (
+        "compose.yaml:1:38: warning: `cpu_shares: 512` is more than the 102 of a service that "
+        "reserves no CPU; under Compose, that has 1024\n"
+        "  If the values come from Compose, divide all of them by 10. Or reserve CPU instead."
+    )
+    text = f"services: {{a: {{image: i, cpu_shares: {shares}}}}}"
+    assert warnings_of(tmp_path, text) == [warning] * is_warned

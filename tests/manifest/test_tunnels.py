@@ -1,4 +1,4 @@
-"""Settings that work under Compose, but have another effect in a cluster."""
+"""Warnings about VPN clients, whose tunnels have other effects in a cluster than under Compose."""
 
 import pytest
 
@@ -28,17 +28,6 @@ def test_a_vpn_client_with_sidecars_gets_a_warning(tmp_path, vpn, app, db, is_wa
     lines = {"vpn": vpn, "app": app, "db": db}
     text = "".join(f"  {name}: {{image: i, {more}}}\n" for name, more in lines.items())
     assert warnings_of(tmp_path, f"services:\n{text}") == [CUT_OFF] * is_warned
-
-
-@pytest.mark.parametrize(("shares", "is_warned"), [(102, False), (512, True), (2048, False)])
-def test_a_weight_that_is_only_low_under_compose_gets_a_warning(tmp_path, shares, is_warned):
-    warning = (
-        "compose.yaml:1:38: warning: `cpu_shares: 512` is more than the 102 of a service that "
-        "reserves no CPU; under Compose, that has 1024\n"
-        "  If the values come from Compose, divide all of them by 10. Or reserve CPU instead."
-    )
-    text = f"services: {{a: {{image: i, cpu_shares: {shares}}}}}"
-    assert warnings_of(tmp_path, text) == [warning] * is_warned
 
 
 @pytest.mark.parametrize(

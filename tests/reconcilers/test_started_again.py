@@ -4,8 +4,6 @@ from dataclasses import replace
 
 import pytest
 
-from controlplane.reconcilers.started_again import has_stopped_some
-from orb.ids import AppKey
 from orb.lifecycle import ReleaseStatus
 from orb.spec import FailureAction, Mount, MountKind, RestartCondition, RestartPolicy
 from tests.factories import a_service_spec, a_task_spec, a_volume
@@ -33,6 +31,22 @@ def started(*releases, crashes_s=60):
 
 def running(toy):
     return [one.partition("@")[0] for one in toy.living() if one.endswith("RUNNING")]
+
+
+def after_slow_crashes(toy, *released):
+    """The images of web after it has crashed each minute for a while, in a further release."""
+    until = toy.now + 210_000
+
+    def waits_a_minute(task):
+        is_due = task.served_since and task.served_since + 60_000 < toy.now < until
+        return failed(task) if is_due and task.replica.service == "web" else None
+
+    toy.behaviour = waits_a_minute
+    if released:
+        toy.apply_app(*released)
+    toy.run(300, 2_000)
+    tasks = (one for one in toy.state.tasks.values() if one.ready and one.replica.service == "web")
+    return [toy.state.spec_of(one).container.image for one in tasks]
 
 
 def test_it_runs_once_its_database_answers():
@@ -147,18 +161,7 @@ def test_slow_crashes_after_a_stop_are_no_relapse_of_the_release_before(stopped,
         toy.run(1)
     toy.apply_app(*(replace(one, replicas=int(one.name != stopped)) for one in (new, *others)))
     toy.run(4)
-    until = toy.now + 210_000
-
-    def waits_a_minute(task):
-        is_due = task.served_since and task.served_since + 60_000 < toy.now < until
-        return failed(task) if is_due and task.replica.service == "web" else None
-
-    toy.behaviour = waits_a_minute
-    if returns:
-        toy.apply_app(new, *others)
-    toy.run(300, 2_000)
-    tasks = (one for one in toy.state.tasks.values() if one.ready and one.replica.service == "web")
-    assert [toy.state.spec_of(one).container.image for one in tasks] == [image]
+    assert after_slow_crashes(toy, *(new, *others) * returns) == [image]
 
 
 def test_replicas_that_are_added_to_a_running_service_are_rolled_back():
@@ -177,13 +180,13 @@ def test_a_service_that_asks_for_a_pause_gets_it():
     assert toy.release()[:2] == (3, ReleaseStatus.PAUSED)
 
 
-def test_so_are_those_of_a_new_version_whose_services_are_started_one_by_one():
+def test_slow_crashes_are_no_relapse_of_a_version_whose_services_are_started_one_by_one():
     new = a_service_spec(image="web:2", replicas=1, restart=RestartPolicy())
     toy = Real(nodes=2)
     toy.apply_app(WEB, BLUE)
     toy.run(60, 2_000)
-    for web, blue in ((0, 0), (0, 1), (1, 1)):
+    for web, blue in ((0, 0), (0, 1)):
         toy.apply_app(replace(new, replicas=web), replace(BLUE, replicas=blue))
         while toy.release()[1] is not ReleaseStatus.DONE:
             toy.run(1)
-    assert has_stopped_some(toy.state, toy.state.releases[AppKey("default", "shop")][2])
+    assert after_slow_crashes(toy, new, BLUE) == ["web:2"]
