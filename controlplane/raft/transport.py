@@ -198,7 +198,9 @@ class PeerTransport:
         return tuple(dict.fromkeys(place for place in places if place))
 
     def _note_moves(self) -> None:
-        links = ((name, link) for name, link in self._links.items() if name in self._known)
+        # Only a greeting on an open connection tells a member from the machine that it replaced.
+        greeted = {name for one, name in self._inbound.items() if one.hello and name in self._known}
+        links = ((name, link) for name, link in self._links.items() if name in greeted)
         reached = {name: link.reached for name, link in links if link.reached}
         self.moved = moves_of_others(self._members, reached, self.greetings)
         if (mine := self._members.get(self._me)) is None:

@@ -296,7 +296,35 @@ async def test_a_member_moves_only_to_a_machine_with_its_folder(
     leader = Place("s1", S1, at(port1), contexts["s1"], agreed)
     async with running(leader, Place("s2", folder, at(other), contexts["s2"], agreed)):
         await until(lambda: leader.transport.connected("s2"))
+        await until(lambda: leader.transport.greetings.identity("s2") == folder)
         assert list(leader.transport.moved) == moved
+
+
+@pytest.mark.parametrize("has_greeted", [False, True])
+async def test_a_member_does_not_move_to_a_machine_that_has_not_greeted_yet(
+    contexts: Contexts, *, has_greeted: bool
+) -> None:
+    """The leader's file can lead to its predecessor, whose greeting comes a moment later."""
+    port1, down, other = free_ports(3)
+    agreed = {
+        "s1": MemberRecord(at(port1), votes=True, identity=S1),
+        "s2": MemberRecord(at(down), votes=True, identity=NEW),
+    }
+    leader = Place("s1", S1, at(port1), contexts["s1"], agreed, {"s2": at(other)})
+    member, transport = Place("s2", NEW, at(down), contexts["s2"], agreed), leader.transport
+    async with running(leader):
+        if has_greeted:
+            async with running(member):
+                await until(lambda: transport.greetings.identity("s2") == NEW)
+                await until(lambda: member.transport.connected("s1") and transport.connected("s2"))
+            await until(lambda: not transport.connected("s2"))
+        loop = asyncio.get_running_loop()
+        mute = await loop.create_server(asyncio.Protocol, "127.0.0.1", other, ssl=contexts["s2"][0])
+        async with mute:
+            await until(lambda: transport.connected("s2"))
+            moved = dict(transport.moved)
+            mute.abort_clients()
+    assert moved == {}
 
 
 def replace_address(member: MemberRecord, address: str) -> MemberRecord:
