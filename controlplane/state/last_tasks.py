@@ -109,7 +109,11 @@ def by_end(service: Service, ended: Sequence[Task], now: Millis | None = None) -
         at = max(task.since, task.created_at) if is_done else task.since  # a clock was set back
         return is_known or is_done, at, task.id
 
-    return sorted(ended, key=order)
+    found, newest = sorted(ended, key=order), ended[-1]
+    was_replaced = found[-1].desired is Desired.STOP and found[-1].revision == newest.revision
+    if was_replaced and has_completed_work(service.spec, newest):  # its predecessor stopped slowly
+        found.sort(key=lambda task: task is newest)
+    return found
 
 
 def without_outlived(tasks: Sequence[Task]) -> list[Task]:

@@ -241,6 +241,19 @@ def test_work_of_a_server_that_ended_under_a_clock_that_was_ahead_is_not_repeate
     assert [task.state for task in made(toy)] == [TaskState.FAILED, TaskState.STOPPED]
 
 
+def test_a_server_that_ends_while_its_predecessor_stops_is_not_started_again() -> None:
+    server = tool(1, ON_FAILURE)
+    toy = Toy(stops_slowly=True)
+    toy.apply_app(replace(server, task=replace(server.task, ports=(Port(target=80),))))
+    toy.run(60)
+    toy.set_availability(toy.where("tool/1")[0], Availability.DRAINING)
+    while not any("STOP" in line for line in toy.living()):
+        toy.run(0.5)
+    ends(toy, 1)
+    toy.run(60)
+    assert runs(toy, 1) == 2
+
+
 def work(policy: RestartPolicy = ONCE, mode: Mode = Mode.REPLICATED) -> ServiceSpec:
     """Two replicas (or one a node) that see the secret, and start after the database."""
     waits = (Dependency(service="db", condition=Condition.HEALTHY, restart=True),)
