@@ -4,6 +4,7 @@
 * One manifest in two environments must not share data, names or hosts (`overlaps`).
 * A secret that serves as a certificate must contain a valid certificate.
 * A service must not stop for a successor that cannot start (`successors`).
+* A host name must not move to another port by accident (`unchecked_ports`).
 """
 
 from collections.abc import Collection, Iterator
@@ -19,6 +20,7 @@ from controlplane.api.overlaps.judge import check_overlaps
 from controlplane.api.requests import app_named
 from controlplane.api.secret_certificates import check_not_expired, check_other_sites
 from controlplane.api.successors import check_successors
+from controlplane.api.unchecked_ports import check_default_ports
 from controlplane.certificates.web import off_the_loop
 from controlplane.proposer import not_yet
 from controlplane.raft.log import Role
@@ -77,6 +79,7 @@ async def check_declared(
     check_fixed_homes(state, app, command.spec)
     check_kept_writers(state, app, command.spec, request)
     check_successors(state, app, command.spec)
+    check_default_ports(state, app, command.spec)
     if shows_certificates(command.spec):
         await check_app(state, command, now)
 

@@ -241,6 +241,8 @@ def _remedy(claim: _Claim, other: _Claim, environment: str) -> str:
     """The remedy for the conflict."""
     if other.free_after:
         return f"it is removed, and the port free once its release {other.free_after} is done"
+    if other.name == claim.name and (other.by_rules or claim.by_rules):
+        return "remove it from `ports`, and name the target with `port` in the ingress"
     if other.by_rules:
         return "publish another one, or let it have a host name too (`x-orb.ingress`)"
     if claim.by_rules:

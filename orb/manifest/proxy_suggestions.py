@@ -13,10 +13,11 @@ from orb.manifest.nodes import Node
 from orb.manifest.proxy_labels import Proxied, Site, proxied
 from orb.manifest.proxy_variables import as_written
 from orb.manifest.x_orb import ascii_host
-from orb.spec import AppSpec, ServiceSpec
+from orb.spec import AppSpec, Protocol, ServiceSpec
 from orb.traffic import Ingress
 
 AS_NEW_DOES: Final = ", as `orbctl new --from` does"
+_USUAL_PORT: Final = 80
 _PROXIES: Final = ("traefik", "caddy-docker-proxy", "nginx-proxy")
 """Parts of the names of images that read such labels."""
 _GUARD_REMEDY: Final = (
@@ -74,7 +75,8 @@ def note_proxied(app: AppSpec, root: Node, context: Context) -> Mapping[str, Sug
                 context.problems.warn(place, what, _GUARD_REMEDY)
         if service.ingress:
             continue
-        ingress = tuple(dict.fromkeys(_ingress(site) for site in said.sites if site.port or ports))
+        sites = (site for site in said.sites if site.port or ports)
+        ingress = tuple(dict.fromkeys(_ingress(one, _chosen_by(said, service)) for one in sites))
         leader = service_in(service.task.container.networking.mode)
         known = _from_variables(said, service, root, context)
         rules = [written(one, known) for one in ingress]
@@ -146,11 +148,20 @@ def _message(
     return what, remedy
 
 
-def _ingress(site: Site) -> Ingress:
+def _chosen_by(said: Proxied, service: ServiceSpec) -> int:
+    """The port that the other proxy takes if no label names one; 0 if Orb takes the same."""
+    ports = [one.target for one in service.task.ports if one.protocol is Protocol.TCP]
+    if len(set(ports)) <= 1:
+        return 0
+    chosen = min(ports) if said.proxy == "Traefik" else _USUAL_PORT
+    return 0 if chosen == ports[0] else chosen
+
+
+def _ingress(site: Site, default_port: int) -> Ingress:
     return Ingress(
         host=ascii_host(site.host),
         path=site.path,
-        port=site.port,
+        port=site.port or default_port,
         strip=site.strip,
         sticky=site.sticky,
     )

@@ -76,11 +76,14 @@ _AUTOSCALE: Final = Fields(
         ),
     }
 )
+_CONTAINER_PORT: Final = Field(
+    _PORT, "the port of the container; default: the first in `ports`, or else in `expose`"
+)
 _INGRESS: Final = Fields(
     {
         "host": Field(_HOST, "the host name; `*.example.com` for all names one level below"),
         "path": Field(_PATH, "the start of the path; default `/`"),
-        "port": Field(_PORT, "the port of the container; default: its first one"),
+        "port": _CONTAINER_PORT,
         "tls": Field(
             Either(Flag(), _SECRET),
             "`true` or `auto` (default): Orb obtains a certificate; `false` or `off`: plain HTTP; "
@@ -114,7 +117,7 @@ _ROLLOUT: Final = Fields(
 _READY: Final = Fields(
     {
         "path": Field(_PATH, "the path for HTTP requests: 2xx and 3xx mean ready"),
-        "port": Field(_PORT, "the port of the container; default: its first one"),
+        "port": _CONTAINER_PORT,
         "interval": Field(Duration(), "the time between two requests"),
         "timeout": Field(Duration(), "the time limit of a request"),
     },

@@ -234,3 +234,19 @@ def test_the_host_of_a_service_without_its_own_network_goes_to_the_other_one(
         )
     ]
     assert found.suggested == {}
+
+
+@pytest.mark.parametrize(
+    ("says", "ports", "rule"),
+    [
+        ("labels: ['traefik.http.routers.x.rule=Host(`a.b`)']", "expose: [8000]", ", port: 8000"),
+        ("labels: ['traefik.http.routers.x.rule=Host(`a.b`)']", "expose: [9999]", ""),
+        ("environment: [VIRTUAL_HOST=a.b]", "expose: [80, 70]", ", port: 80"),
+        ("environment: [VIRTUAL_HOST=a.b, VIRTUAL_PORT=70]", "expose: [80, 70]", ", port: 70"),
+        ("environment: [VIRTUAL_HOST=a.b]", "", ""),
+    ],
+)
+def test_a_rule_gets_the_port_that_the_proxy_would_choose(tmp_path, says, ports, rule):
+    text = f"services: {{web: {{image: i, ports: ['9090:9090'], {says}, {ports}}}}}"
+    (warning,) = warnings_of(tmp_path, text)
+    assert f"{{ingress: [{{host: a.b{rule}}}]}}" in warning

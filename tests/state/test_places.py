@@ -277,6 +277,14 @@ def test_host_names_need_the_ports_of_the_web() -> None:
     assert do(state, declare(tls)) == Refused(f"{told}: publish that at another one, or {out}")
 
 
+def test_a_service_with_a_host_name_is_not_told_to_get_one() -> None:
+    both = replace(with_ports("web", published(80)), ingress=at_host("web", "a.example").ingress)
+    assert do(State(), declare(an_app_spec(both))) == Refused(
+        "web: its host names need port 80/tcp of the nodes, which web has: "
+        "remove it from `ports`, and name the target with `port` in the ingress"
+    )
+
+
 def test_a_certificate_must_be_a_secret_of_the_app() -> None:
     spec = an_app_spec(at_host("web", "a.example", tls="cert"))
     why = "a service of shop sees a config or secret that the app does not have"

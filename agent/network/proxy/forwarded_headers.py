@@ -41,8 +41,6 @@ _IS_AGAIN: Final = "{ var(sess.held) -m found }"
 _KNOWN: Final = "{ var(txn.told) -m bool }"
 _NO_SCHEME: Final = "unless { req.hdr(X-Forwarded-Proto) -m found }"
 _IS_NAMED: Final = "{ req.hdr_ip(X-Forwarded-For,-1) -m found }"
-_HAS_LINES: Final = "{ req.fhdr_cnt(X-Forwarded-For) gt 1 }"
-"""HAProxy cannot change only the last of several lines, so the client stays in it."""
 _AFTER_QUOTES: Final = r"""'^.*"[^,"]*, *(.*)$' '\1'"""
 """For HAProxy, a client's open quotation mark would hide the address that a balancer appends."""
 _WITHOUT_PORT: Final = r"'^\[(.*)\](:[0-9]+)?$|^([0-9.]+):[0-9]+$' '\1\3'"
@@ -69,7 +67,7 @@ def of_backend(balancers: tuple[str, ...], network: str) -> Iterator[str]:
     yield from _believed(balancers, " { var(txn.from) -m str port }")
     keeps = "{ var(txn.from) -m str service } { req.hdr(X-Forwarded-For) -m found }"
     if balancers:
-        keeps += f" || {_KNOWN} {_HAS_LINES} {_IS_NAMED}"
+        keeps += f" || {_KNOWN} {_IS_NAMED}"
     yield (
         "    http-request add-header X-Forwarded-For %[src] "
         f"unless {{ var(txn.from) -m str again }} || {keeps}"
@@ -87,14 +85,10 @@ def _believed(balancers: tuple[str, ...], condition: str) -> Generator[str, None
     yield f"    http-request set-var(txn.told) bool(true) if {known}{condition}"
     only = f" if !{_KNOWN}{condition}"
     yield f"    http-request del-header {_NAMES} -m reg{only}"
-    # The last address that a balancer names is the client. The proxy adds it again on the way to
-    # the task.
-    count, rest = "req.hdr_cnt(X-Forwarded-For)", "'^(.*),[^,]*$' '\\1'"
+    # The last address that a balancer names is the client. Its line stays whole: many programs
+    # read only the first line, which would then end with an address that the client has chosen.
     by = f"if {_KNOWN}{condition}"
     yield f"    http-request replace-header X-Forwarded-For {_AFTER_QUOTES} {by}"
     yield f"    http-request replace-value X-Forwarded-For {_WITHOUT_PORT} {by}"
-    by += f" {_IS_NAMED}"
-    yield f"    http-request set-src req.hdr_ip(X-Forwarded-For) {by}"
-    yield f"    http-request del-header X-Forwarded-For {by} {{ {count} eq 1 }}"
-    yield f"    http-request replace-header X-Forwarded-For {rest} {by} !{_HAS_LINES}"
+    yield f"    http-request set-src req.hdr_ip(X-Forwarded-For) {by} {_IS_NAMED}"
     return only
