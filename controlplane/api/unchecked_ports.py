@@ -9,7 +9,8 @@ from controlplane.routing.entry_points import first_port
 from controlplane.state.tables import State
 from orb.errors import Conflict
 from orb.ids import AppKey, ServiceKey
-from orb.spec import AppSpec, Ingress, Protocol, ServiceSpec
+from orb.spec import AppSpec, Protocol, ServiceSpec
+from orb.traffic import Ingress
 
 
 def check_default_ports(state: State, app: AppKey, spec: AppSpec) -> None:

@@ -13,12 +13,13 @@ Addresses = tuple[str, str]
 def moves_of_others(
     members: Configuration, reached: Mapping[str, str], greetings: Greetings
 ) -> dict[str, Addresses]:
-    """The new addresses of those members that are *reached* at an address."""
+    """The new addresses of those members that are *reached* at an address. One that reports its
+    agreed address has not moved: it may have lost power, and its predecessor may answer."""
     return {
         name: (place, greetings.client(name))
         for name, place in reached.items()
         if not greetings.is_of_other_folder(name, members[name].identity)
-        if place != members[name].address
+        if members[name].address not in {place, greetings.address(name)}
         or (greetings.address(name) == place and _is_new(members[name], greetings.client(name)))
     }
 

@@ -100,7 +100,7 @@ def _takes_from(survey: Survey, holder: ServiceKey, ring: Services) -> bool:
     if service is not None and _waits_for_ports(survey, service, ring):
         return True
     if app == next(iter(ring)).owner:
-        return service is not None and bool(left & survey.reached.of(app, service.spec.task))
+        return service is not None and bool(left & survey.reached.of(holder, service.spec.task))
     left &= {name for one, revision in old for name in _own_names(state.specs[one.key, revision])}
     return any(survey.takes(other, left) for other in survey.data_users(app, sorted(left)))
 
@@ -228,7 +228,7 @@ def _held(survey: Survey, service: Service, task: Task) -> Iterator[str]:
     yield from _own_names(spec)
     if node is not None and (node.status is NodeStatus.READY or _may_run_database(survey, task)):
         yield from written_paths(spec)
-        yield from survey.reached.inside(task.replica.owner.owner, spec)
+        yield from survey.reached.inside(task.replica.owner, spec)
 
 
 def _may_run_database(survey: Survey, task: Task) -> bool:
@@ -264,9 +264,9 @@ def _given(
     """The *wanted* data that other services of the app no longer have, with their tasks that still
     use it. One that was scaled to zero has none. Data that it has shared with them only counts
     if the newest revision gains it."""
-    state, moves, app = survey.state, survey.data_moves, service.key.owner
-    for other in survey.data_users(app, wanted):
-        given = wanted if is_off(other.spec) else wanted - survey.reached.of(app, other.spec.task)
+    state, moves = survey.state, survey.data_moves
+    for other in survey.data_users(service.key.owner, wanted):
+        given = wanted if is_off(other.spec) else wanted - moves.data(other.key, other.revision)
         if other.key == service.key or not (given or service.key in moves.present_heirs(other)):
             continue
         for replica in state.replicas_in(other.key):

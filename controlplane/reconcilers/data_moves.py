@@ -48,15 +48,17 @@ class DataMoves:
         """The data of a stored revision."""
         key = (service, revision)
         if key not in self._data:
-            self._data[key] = self._reached.of(service.owner, self._state.specs[key])
+            self._data[key] = self._reached.of(service, self._state.specs[key])
         return self._data[key]
 
     def data_at(self, app: AppKey, release: int) -> Mapping[str, frozenset[str]] | None:
         """The data of each service in a release; None if that is no longer kept."""
         kept, key = self._state.releases.get(app, {}).get(release), (app, release)
         if kept is not None and key not in self._data_at:
-            specs = kept.spec.services
-            self._data_at[key] = {one.name: self._reached.of(app, one.task) for one in specs}
+            self._data_at[key] = {
+                one.name: self._reached.of(ServiceKey(*app, one.name), one.task)
+                for one in kept.spec.services
+            }
         return self._data_at.get(key)
 
     def heirs(self, old: SpecKey) -> Mapping[ServiceKey, frozenset[str]]:

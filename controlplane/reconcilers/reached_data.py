@@ -10,6 +10,7 @@ from controlplane.state.tables import Service, State
 from orb.data_folders import binds_for_databases, own_folders
 from orb.ids import AppKey, ServiceKey
 from orb.spec import TaskSpec
+from orb.work import written_paths
 
 
 class ReachedData:
@@ -19,22 +20,27 @@ class ReachedData:
         self._state = state
         self._databases: dict[AppKey, dict[str, set[str]]] = {}
 
-    def of(self, app: AppKey, spec: TaskSpec) -> frozenset[str]:
-        """All data of a task of this app."""
-        return self.inside(app, spec).union(data_of(spec))
+    def of(self, key: ServiceKey, spec: TaskSpec) -> frozenset[str]:
+        """All data of a task of this service."""
+        return self.inside(key, spec).union(data_of(spec))
 
     def claimed_by(self, service: Service) -> frozenset[str]:
         """The data of the newest revision that others must have left before it starts."""
         spec = service.spec
-        inside = self.inside(service.key.owner, spec.task)
+        inside = self.inside(service.key, spec.task)
         return inside.union(volumes_of(spec.task), folders_of(spec))
 
-    def inside(self, app: AppKey, spec: TaskSpec) -> frozenset[str]:
+    def inside(self, key: ServiceKey, spec: TaskSpec) -> frozenset[str]:
         """The folders of the app's databases at or below the binds of a database's tool. A bind
-        that is read-only counts too: a copy of the files of a running database is damaged."""
+        that is read-only counts too: a copy of the files of a running database is damaged.
+
+        A folder that some revision of the service binds for writing is left to that: a database
+        gives it up although it still has the project's folder, for instance."""
         found: set[str] = set()
         for top in binds_for_databases(spec):
-            found.update(self._by_top(app).get(top, ()))
+            found.update(self._by_top(key.owner).get(top, ()))
+        for revision in self._state.revisions_of_service.get(key, ()) if found else ():
+            found.difference_update(written_paths(self._state.specs[key, revision]))
         return frozenset(found)
 
     def _by_top(self, app: AppKey) -> dict[str, set[str]]:

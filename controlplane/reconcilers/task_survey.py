@@ -147,5 +147,5 @@ class TaskSurvey:
         moves, old = self.data_moves, (service.key, revision)
         if revision == service.revision or old not in self.state.specs or not moves.data(*old):
             return frozenset()
-        left = moves.data(*old) - self.reached.of(service.key.owner, service.spec.task)
+        left = moves.data(*old) - self.reached.of(service.key, service.spec.task)
         return left.union(*moves.heirs(old).values())

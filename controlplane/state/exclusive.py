@@ -20,19 +20,19 @@ def successors(
     held = _exclusive(state, old)
     for one in spec.services if held or old.task.container.mounts else ():
         now = beside.get(one.name)
-        both = _needed_by_both(state, old, held, one)
-        if both and (now is None or both - _needed_by_both(state, old, held, now)):
+        shared = frozenset() if now is None else _exclusive(state, now)
+        reached = _reached(state, old, one)
+        if reached and now is not None:
+            reached -= _reached(state, old, now)
+        if reached or held & _exclusive(state, one) - shared:
             yield one
 
 
-def _needed_by_both(
-    state: State, old: ServiceSpec, held: frozenset[Hashable], other: ServiceSpec
-) -> frozenset[Hashable]:
-    both = held & _exclusive(state, other)
+def _reached(state: State, one: ServiceSpec, other: ServiceSpec) -> set[str]:
+    """The folders of a database that the other service reaches through a bind above them."""
     if state.rules < FOLDERS_RULES:
-        return both
-    one, two = old.task, other.task
-    return both.union(databases_inside(one, two), databases_inside(two, one))
+        return set()
+    return {*databases_inside(one.task, other.task), *databases_inside(other.task, one.task)}
 
 
 def _exclusive(state: State, spec: ServiceSpec) -> frozenset[Hashable]:

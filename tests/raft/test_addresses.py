@@ -16,6 +16,7 @@ import pytest
 from controlplane.raft import links, wire
 from controlplane.raft.greetings import Greetings
 from controlplane.raft.messages import Append, Message, Stranger, encode
+from controlplane.raft.moves import moves_of_others
 from controlplane.raft.peer_listener import is_loopback
 from controlplane.raft.snapshots import Configuration, MemberRecord
 from controlplane.raft.transport import PeerTransport
@@ -325,6 +326,13 @@ async def test_a_member_does_not_move_to_a_machine_that_has_not_greeted_yet(
             moved = dict(transport.moved)
             mute.abort_clients()
     assert moved == {}
+
+
+def test_a_member_that_reports_its_agreed_address_has_not_moved() -> None:
+    """After a power failure, its connection looks open while its predecessor is reached."""
+    greetings, members = Greetings(), {"s2": MemberRecord(at(1), votes=True, identity=NEW)}
+    greetings.note("s2", Greetings().hello(NEW, at(1)))
+    assert moves_of_others(members, {"s2": at(2)}, greetings) == {}
 
 
 def replace_address(member: MemberRecord, address: str) -> MemberRecord:

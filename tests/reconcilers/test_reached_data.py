@@ -37,9 +37,9 @@ JOBS = {
 NEXT = {"off": scaled(db(17), 0), "waiting": replace(db(17), depends_on=after("upgrade"))}
 
 
-def running() -> Toy:
+def running(*services: ServiceSpec) -> Toy:
     toy = Toy(nodes=1, stops_slowly=True)
-    toy.apply_app(db(15))
+    toy.apply_app(*services or [db(15)])
     toy.run(60, 2_000)
     return toy
 
@@ -98,3 +98,24 @@ def test_other_folders_and_other_programs_do_not_wait(mount):
     toy = running()
     toy.apply_app(NEXT["off"], upgrade(mount))
     assert turns(toy) == ["db upgrade", "upgrade"]
+
+
+def with_project(spec: ServiceSpec) -> ServiceSpec:
+    mounts = (*spec.task.container.mounts, bind("/srv", "/project", read_only=True))
+    return replace(spec, task=a_task_spec(image=spec.task.container.image, mounts=mounts))
+
+
+@pytest.mark.parametrize("job", [JOBS["above"], upgrade(bind("/srv/pg/15", "/old"))])
+def test_a_database_gives_its_folder_up_although_it_binds_one_above(job):
+    toy = running(with_project(db(15)))
+    toy.apply_app(with_project(NEXT["waiting"]), replace(job, update=STOP_FIRST))
+    assert turns(toy) == ["db", "upgrade"]
+
+
+def test_one_that_has_only_seen_the_folder_waits_for_a_removed_database():
+    other = with_project(replace(db(17), name="other"))
+    toy = running(db(15), other)
+    toy.apply_app(with_project(replace(db(15), name="other")))
+    while "db/1" in " ".join(toy.living()):
+        assert [line for line in toy.living() if " r2 " in line] == []
+        toy.run(0.5)
