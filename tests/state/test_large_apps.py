@@ -103,7 +103,7 @@ def test_services_that_exchange_data_are_found_once() -> None:
         questions.append(data)
         return survey.data_users(app, data)
 
-    moves = DataMoves(toy.state, data_users)
+    moves = DataMoves(toy.state, survey.reached, data_users)
     found = [moves.exchanging(service) for service in toy.state.services.values()]
     assert [len(services) for services in found] == [SERVICES + 1] * (SERVICES + 1)
     assert len(questions) <= 2 * (SERVICES + 1)
