@@ -23,7 +23,7 @@ from cli.ssh_tunnel import SSH, tunnel
 from orb.errors import Unavailable
 from orb.images import platform_of
 from orb.machine_cas import client_context
-from orb.volumes import VOLUMES_FOLDER
+from orb.volumes import VOLUMES_FOLDER, list_of_folders
 
 DEFAULT_HOST: Final = "unix:///var/run/docker.sock"
 PORT: Final = 2375
@@ -119,12 +119,20 @@ def remove_all(at: str, label: str, *, volumes: bool) -> int:
         found = _request(at, "GET", f"/volumes?filters={chosen}")
         for volume in (found.get("Volumes") if isinstance(found, dict) else None) or ():
             _request(at, "DELETE", f"/volumes/{quote(volume['Name'])}?force=1")
-            folder = Path((volume.get("Options") or {}).get("device", ""))
-            if folder.parent.name == VOLUMES_FOLDER:
-                shutil.rmtree(folder, ignore_errors=True)
+            _remove_folder(volume)
     if refusal is not None:
         raise refusal
     return len(containers)
+
+
+def _remove_folder(volume: Mapping[str, Any]) -> None:
+    """Delete the data that an agent keeps for the volume, and its list of these folders."""
+    folder = Path((volume.get("Options") or {}).get("device", ""))
+    if folder.parent.name == VOLUMES_FOLDER:
+        shutil.rmtree(folder, ignore_errors=True)
+        owner = (volume.get("Labels") or {}).get("orb.owner", "")
+        with suppress(OSError):
+            folder.with_name(list_of_folders(owner)).unlink()
 
 
 def _is_copy(at: str, listed: Mapping[str, Any]) -> bool:

@@ -76,6 +76,12 @@ def binds_data(source: str, target: str) -> bool:
     return is_folder and is_for_database(target)
 
 
+def list_of_folders(owner: str) -> str:
+    """The file in VOLUMES_FOLDER that tells which volumes the folders of a node are. *owner* is the
+    label of its containers and volumes."""
+    return f".orb-{sha256(owner.encode()).hexdigest()[:16]}.json"
+
+
 def is_nameless(volume: str) -> bool:
     """Whether the name is, or ends with, one that Orb gives to an anonymous volume."""
     return bool(_NAMELESS.search(volume))

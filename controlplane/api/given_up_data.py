@@ -71,8 +71,8 @@ def _warning(data: Mapping[Copy, NodeName], uses: list[_Use]) -> str:
     what = listed(sorted({_words(copy) for _, copy in uses}))
     return (
         f"warning: {replicas} can start empty or with an older copy: `orbctl forget` has removed "
-        f"{nodes} with the data in {what}. Orb uses that data only if its node joins again before "
-        "the replica starts: see `Add and remove nodes` in docs/install.md"
+        f"{nodes} with the data in {what}. Orb uses that data only if its node joins again and "
+        "reports it before the replica starts: see `Add and remove nodes` in docs/install.md"
     )
 
 

@@ -6,14 +6,16 @@ from itertools import chain
 from typing import Final
 
 from controlplane.dispatcher.callers import Claim
+from controlplane.state.former_folders import unnamed
 from controlplane.state.homes import tracked_volumes
+from controlplane.state.records import volume_of
 from controlplane.state.tables import State
 from orb.data_folders import main_folders
 from orb.host_paths import is_everywhere
 from orb.ids import NodeName
 from orb.lifecycle import TaskState
 from orb.spec import Mount
-from orb.volumes import binds_data, keeps_data
+from orb.volumes import binds_data, keeps_data, nameless
 from orb.work import NodeFacts, Report
 
 REPLACED: Final = "its machine was replaced"
@@ -39,7 +41,7 @@ def lost_volumes(state: State, facts: NodeFacts, now: Claim) -> tuple[str, ...]:
     known = state.nodes.get(facts.name)
     had = set(() if known is None else known.facts.volumes)
     if known is None or now.has_other_folder(_before(state, facts.name)):
-        had.update(_needed(state, facts.name))
+        had.update(_needed(state, facts.name), _recorded(state, facts.name))
     return tuple(sorted(had.difference(facts.volumes)))
 
 
@@ -82,3 +84,17 @@ def _needed(state: State, node: NodeName) -> Iterator[str]:
             continue  # tasks of a deleted service may still stop
         if replica.home == node and not replica.home_since:
             yield from tracked_volumes(service.key, state.spec_of(task))
+
+
+def _recorded(state: State, node: NodeName) -> Iterator[str]:
+    """The volumes that replicas have last used on the node, also of services that are stopped or
+    deleted, and those of its global tasks. Its last agent may not have reported them any more."""
+    known = state.nodes.get(node)
+    yield from filter(None, (volume_of(use.key) for use in known.used)) if known else ()
+    for key in dict.fromkeys(task.replica for task in state.tasks_at(node)):
+        service = state.services.get(key.owner)
+        ran = [one for one in state.tasks_in(key) if one.node == node and one.started_at]
+        if service is not None and service.spec.is_global and ran:
+            yield from tracked_volumes(key.owner, state.spec_of(ran[-1]))
+            app = f"{key.environment}.{key.app}"
+            yield from (f"{app}.{nameless(key, folder)}" for folder in unnamed(service))

@@ -4,8 +4,9 @@ from dataclasses import dataclass, replace
 from enum import IntEnum
 from typing import Final
 
-from orb.ids import Millis, NodeName, ReplicaKey, TaskId
+from orb.ids import Millis, NodeName, ReplicaKey, ServiceKey, TaskId
 from orb.lifecycle import RUN, TERMINAL, Desired, TaskState
+from orb.volumes import nameless
 from orb.work import BoundPort
 
 SecretKey = tuple[str, str]
@@ -182,6 +183,16 @@ class Use:
 
 TAKEN: Final = " taken"
 """Ends the marks of controlplane.state.taken_copies."""
+
+
+def volume_of(key: str) -> str:
+    """The name under which nodes report the volume of a `Use.key`; empty for other records."""
+    word, _, rest = key.partition(" ")
+    owner, _, number = word.rpartition("/")
+    if not rest.startswith("/"):
+        return owner if not rest or rest.startswith("name:") else ""
+    replica = ReplicaKey(*ServiceKey(*owner.split(".", 2)), int(number))
+    return f"{replica.environment}.{replica.app}.{nameless(replica, rest)}"
 
 
 def found_key(key: ReplicaKey) -> str:

@@ -38,6 +38,10 @@ from tests.factories import a_grant
 pytestmark = pytest.mark.slow
 
 TASK = TaskId(1)
+NO_IMAGES = (
+    "the process runtime has no images: start Docker on this node and restart its agent, "
+    "or give the service a command"
+)
 NO_FOLDER = (
     "the working directory /nowhere does not exist on this machine: "
     "the process runtime has no images"
@@ -803,7 +807,7 @@ def test_the_command_of_another_user_ends_with_its_supervisor_without_the_agent(
 @pytest.mark.parametrize(
     ("assignment", "message"),
     [
-        (an_assignment(1), "the process runtime has no images: give the service a command"),
+        (an_assignment(1), NO_IMAGES),
         (running("x", user="nobody-here"), "the user nobody-here does not exist on this machine"),
         (running("x", stop_signal="SIGNONE"), "there is no signal 'SIGNONE'"),
         (

@@ -69,8 +69,8 @@ async def said(history: str) -> list[str]:
 async def test_a_replica_that_returns_without_its_node(history, replica, node, what) -> None:
     warning = (
         f"warning: {replica} can start empty or with an older copy: `orbctl forget` has removed "
-        f"{node} with the data in {what}. Orb uses that data only if its node joins again before "
-        "the replica starts: see `Add and remove nodes` in docs/install.md"
+        f"{node} with the data in {what}. Orb uses that data only if its node joins again and "
+        "reports it before the replica starts: see `Add and remove nodes` in docs/install.md"
     )
     assert await said(history) == [warning]
 

@@ -13,14 +13,16 @@ from controlplane.dispatcher.replaced_machines import (
     paths_in_doubt,
 )
 from controlplane.state import indexes
-from controlplane.state.records import UnusedFolder
+from controlplane.state.records import UnusedFolder, Use
 from controlplane.state.tables import Node, State
 from orb.lifecycle import NodeStatus, TaskState
-from orb.spec import Mount, MountKind
+from orb.spec import Mode, Mount, MountKind
+from orb.volumes import nameless
 from orb.work import Report
 from tests.dispatcher.test_dispatcher import N1, Scene
 from tests.dispatcher.traffic_scene import fall_silent
 from tests.factories import (
+    NOW,
     a_node,
     a_replica,
     a_report,
@@ -72,6 +74,26 @@ def test_its_volumes_are_lost_also_if_a_second_machine_follows(on: str | None) -
     assert lost_volumes(state, facts, Claim("cccc-3333", "")) == ("default.shop.data",)
     here = some_facts("n1", volumes=("default.shop.data", "default.shop.logs"))
     assert lost_volumes(state, here, Claim("cccc-3333", "")) == ()
+
+
+def test_a_second_machine_also_lacks_what_stopped_replicas_have_last_used() -> None:
+    keys = ("data/1", "pg/2 name:pgdata", "db/1 /var/lib/db", "db/1 image", "web/1 global")
+    used = tuple(Use(key=f"default.shop.{key}") for key in keys)
+    state = a_state_with(replace(a_node_of("bbbb-2222"), used=used))
+    names = ("data", nameless(a_replica("db/1").key, "/var/lib/db"), "pg")
+    lost = lost_volumes(state, some_facts("n1"), Claim("cccc-3333", ""))
+    assert lost == tuple(f"default.shop.{name}" for name in names)
+    assert lost_volumes(state, some_facts("n1"), Claim("cccc-2222", "")) == ()
+
+
+@pytest.mark.parametrize("has_run", [True, False])
+def test_and_the_volumes_of_a_global_task_that_has_run_there(*, has_run: bool) -> None:
+    spec = a_service_spec("db", mode=Mode.GLOBAL, task=a_task_spec(mounts=(DATA,)))
+    service, replica = replace(a_service("db", spec=spec), keeps=("/db",)), a_replica("db/1")
+    task = replace(a_task(1, "db/1", node="n1"), started_at=NOW if has_run else None)
+    state = a_state_with(a_node_of("bbbb-2222"), service, replica, task)
+    names = ("default.shop.data", f"default.shop.{nameless(replica.key, '/db')}")
+    assert lost_volumes(state, some_facts("n1"), Claim("cccc-3333", "")) == names * has_run
 
 
 @pytest.mark.parametrize("now", [FIRST, "bbbb-1111"], ids=["with its memory", "and has booted"])

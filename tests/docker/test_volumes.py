@@ -273,6 +273,40 @@ def test_a_task_waits_for_the_disk_of_its_volume(engine: docker.DockerClient, cl
     asyncio.run(main())
 
 
+def test_a_machine_that_has_only_the_folders_reports_their_volumes(
+    engine: docker.DockerClient, cluster: str, tmp_path: Path
+) -> None:
+    """As after a backup of `orb-volumes` was restored on a new one."""
+
+    def a_runtime(machine: str, node: str = "n1") -> DockerRuntime:
+        (tmp_path / machine).mkdir()
+        places = Places(tmp_path / "configs", None, tmp_path / machine / "volumes.json")
+        return DockerRuntime(HOST, Owner(cluster, node), "127.0.0.1", places)
+
+    async def reported(runtime: DockerRuntime) -> list[str]:
+        names = list((await runtime.facts())[1])
+        await runtime.close()
+        return names
+
+    async def main() -> None:
+        runtime = a_runtime("old")
+        await runtime.start(assignment(1, mounts=MOUNTS, command=WRITES, entrypoint=(), init=True))
+        await runtime.stop(TaskId(1), "SIGKILL", SHORT)
+        await runtime.remove(TaskId(1))
+        before = await reported(runtime)
+        volumes = engine.volumes.list(filters={"label": f"orb.cluster={cluster}"})
+        folders = {one.attrs["Labels"]["orb.volume"]: one.attrs["Options"] for one in volumes}
+        for volume in volumes:
+            volume.remove()
+        assert (len(before), await reported(a_runtime("new"))) == (2, before)
+        assert await reported(a_runtime("other node", "n2")) == []
+        for gone, name in enumerate(before, 1):
+            shutil.rmtree(folders[name]["device"])
+            assert await reported(a_runtime(name)) == before[gone:]
+
+    asyncio.run(main())
+
+
 def test_a_prune_deletes_no_volume_that_the_engine_stores_itself(
     cluster: str, tmp_path: Path
 ) -> None:

@@ -42,6 +42,7 @@ from agent.runtime.containers.moving import moved
 from agent.runtime.containers.outdated_folders import misplaced_data
 from agent.runtime.containers.plugin_volumes import with_folders_only_here
 from agent.runtime.containers.replica_containers import containers_of
+from agent.runtime.containers.volume_book import found_in, read_book
 from agent.runtime.containers.volume_folders import (
     NoAnswer,
     PrunedVolumes,
@@ -74,7 +75,6 @@ from orb.work import Assignment
 
 _NOT_PLAIN: Final = ("name=selinux", "name=userns", "name=rootless")
 """Engines that give the folders of volumes a special label or owner."""
-_BOOK: Final = msgspec.json.Decoder(dict[str, str])
 
 log = Logger("volumes")
 
@@ -87,7 +87,7 @@ class Volumes:
         self._engine, self._owner, self._file = engine, owner, book
         self.listing = VolumeList(engine)
         self._disks = DataDisks(book and book.absolute().with_name(NOTES))
-        self._book: dict[str, str] = _read(book)
+        self._book: dict[str, str] = read_book(book)
         """The full name by the engine's name of a volume; and with the prefix SHARED, by a volume's
         full name the other app's volume that contains its data."""
         self._is_unsaved = False
@@ -114,6 +114,7 @@ class Volumes:
             key for key, name in self._book.items() if key.startswith(SHARED) and name in mine
         ]
         root = await self._folders()
+        self._remember(await found_in(root, self._owner.label, self._book))
         ours = [each for each in listed if each["Name"] in mine]
         with suppress(NoAnswer, OSError):  # the last warning stays
             self.trouble = await misplaced_data(self._engine, ours, root, self._owner.label)
@@ -253,7 +254,7 @@ class Volumes:
         self, name: str, full: str, root: Path | None, former: FormerNames
     ) -> None:
         """Raise RuntimeFailure if the node had this volume, whose data is not here."""
-        if name in self._book or name in _read(self._file):  # a late disk brings its own book
+        if name in self._book or name in read_book(self._file):  # a late disk brings its own book
             why = (
                 "and its data were deleted on this node, by `docker volume prune` perhaps, or the "
                 "Docker Engine has another data folder now, or its disk is not mounted"
@@ -326,7 +327,7 @@ class Volumes:
         it."""
         if names.items() <= self._book.items() and not self._is_unsaved:
             return
-        self._book = {**_read(self._file), **self._book, **names}
+        self._book = {**read_book(self._file), **self._book, **names}
         if self._file is None:
             return
         fresh = self._file.with_suffix(".new")
@@ -387,13 +388,3 @@ class Volumes:
         log.info("takes over data without a name", replica=replica.name, folder=folder)
         async with self._moving.setdefault(name, asyncio.Lock()):
             return await moved(Path(data), root / name) or await has_folder(root, name)
-
-
-def _read(book: Path | None) -> dict[str, str]:
-    if book is None or not book.is_file():
-        return {}
-    try:
-        return _BOOK.decode(book.read_bytes())
-    except (OSError, msgspec.DecodeError) as error:
-        log.warning("cannot read which volumes were here", file=str(book), why=str(error))
-        return {}

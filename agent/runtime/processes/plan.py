@@ -257,7 +257,10 @@ def signal_number(name: str) -> int:
 def _command(container: ContainerSpec) -> list[str]:
     command = [*(container.entrypoint or ()), *(container.command or ())]
     if not command:
-        raise RuntimeFailure("the process runtime has no images: give the service a command")
+        raise RuntimeFailure(
+            "the process runtime has no images: start Docker on this node and restart its agent, "
+            "or give the service a command"
+        )
     return command
 
 
