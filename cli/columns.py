@@ -1,6 +1,7 @@
 """The columns that `get` shows for each kind, in one table."""
 
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from typing import Final, NamedTuple, cast
 
 from cli.formatting import age, coloured, cpus, local_time, memory, per_second, plain, until
@@ -280,12 +281,7 @@ def published(ports: Sequence[PublishedView]) -> str:
 
 def _follows(one: PublishedView, other: PublishedView) -> bool:
     outside = None if one.published is None else one.published + 1
-    return (one.target + 1, outside, one.protocol, one.mode) == (
-        other.target,
-        other.published,
-        other.protocol,
-        other.mode,
-    )
+    return replace(one, target=one.target + 1, published=outside) == other
 
 
 def _range(first: PublishedView, last: PublishedView) -> str:
@@ -293,6 +289,8 @@ def _range(first: PublishedView, last: PublishedView) -> str:
         return f"{low}" if low == high else f"{low}-{high}"
 
     outside = f"{shown(first.published, last.published or 0)}:" if first.published else ""
+    address = f"[{first.host_ip}]" if ":" in first.host_ip else first.host_ip
+    outside = f"{address}:{outside}" if address and outside else outside
     protocol = "" if first.protocol == "tcp" else f"/{first.protocol}"
     return f"{outside}{shown(first.target, last.target)}{protocol}"
 

@@ -13,6 +13,8 @@ class PublishedView:
     published: int | None = None
     protocol: str = "tcp"
     mode: str = "ingress"
+    host_ip: str = ""
+    """The only address of the nodes at which it is published; empty: all."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -49,6 +49,7 @@ def published_views(service: Service) -> tuple[PublishedView, ...]:
             published=claims.published_as(service, port),
             protocol=port.protocol.name.lower(),
             mode=port.mode.name.lower(),
+            host_ip=port.host_ip,
         )
         for port in service.spec.task.ports
     )

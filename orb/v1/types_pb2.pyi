@@ -1591,16 +1591,18 @@ class RuleView(_message.Message):
     def __init__(self, host: _Optional[str] = ..., path: _Optional[str] = ..., port: _Optional[int] = ..., tls: _Optional[str] = ...) -> None: ...
 
 class PublishedView(_message.Message):
-    __slots__ = ("target", "published", "protocol", "mode")
+    __slots__ = ("target", "published", "protocol", "mode", "host_ip")
     TARGET_FIELD_NUMBER: _ClassVar[int]
     PUBLISHED_FIELD_NUMBER: _ClassVar[int]
     PROTOCOL_FIELD_NUMBER: _ClassVar[int]
     MODE_FIELD_NUMBER: _ClassVar[int]
+    HOST_IP_FIELD_NUMBER: _ClassVar[int]
     target: int
     published: int
     protocol: str
     mode: str
-    def __init__(self, target: _Optional[int] = ..., published: _Optional[int] = ..., protocol: _Optional[str] = ..., mode: _Optional[str] = ...) -> None: ...
+    host_ip: str
+    def __init__(self, target: _Optional[int] = ..., published: _Optional[int] = ..., protocol: _Optional[str] = ..., mode: _Optional[str] = ..., host_ip: _Optional[str] = ...) -> None: ...
 
 class ServiceView(_message.Message):
     __slots__ = ("environment", "app", "name", "mode", "desired", "running", "ready", "release", "updated", "image", "ports", "message", "address", "names", "rules", "traffic", "endpoints", "troubles", "completed", "keeps", "failed", "displaced", "ran_before")
