@@ -35,7 +35,7 @@ learn it. Some agents cannot find such ports."""
 
 
 class IngressPort(NamedTuple):
-    """A port that only an ingress names; see `Assignment`."""
+    """The port of an ingress; see `Assignment`."""
 
     number: int = 0
     answers: bool = False

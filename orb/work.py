@@ -63,7 +63,7 @@ class Assignment:
     """The servers know that it has started. An agent that has nothing of it does not start it
     again: the servers may have been restored from a copy."""
     ingress_port: int = 0
-    """A port that only an ingress names; 0: none. Without a health check, it delays the start."""
+    """The port of an ingress; 0: none. Without a health check, it delays the start."""
     ingress_answers: bool = False
     """The task replaces one that answers for that ingress, so the delay has no time limit."""
     starting: bool = False

@@ -3,22 +3,23 @@
 Such a change alone replaces no task, so no check of readiness would notice a wrong number.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
+from controlplane.routing.awaited_ports import awaited_rule
 from controlplane.routing.entry_points import first_port
 from controlplane.state.tables import State
 from orb.errors import Conflict
 from orb.ids import AppKey, ServiceKey
 from orb.spec import AppSpec, Protocol, ServiceSpec
-from orb.traffic import Ingress
 
 
 def check_default_ports(state: State, app: AppKey, spec: AppSpec) -> None:
     """Raises Conflict if a rule without `port` would leave a port that its service still has. A new
     port for administration would then be public."""
     for old, new in _changed(state, app, spec):
-        for rule, former in _following_first_port(old, new):
-            if former in _tcp_ports(new):
+        had = _targets(old)
+        for rule in (one for one in new.ingress if not one.port):
+            if (former := had.get(rule.where)) in _tcp_ports(new) - {first_port(new)}:
                 raise Conflict(
                     f"requests for {rule.where} would go to port {first_port(new)} of {new.name} "
                     f"instead of {former}: an ingress without `port` takes the first one",
@@ -27,8 +28,13 @@ def check_default_ports(state: State, app: AppKey, spec: AppSpec) -> None:
 
 
 def notes_on_unchecked_ports(state: State, app: AppKey, spec: AppSpec) -> tuple[str, ...]:
-    """A warning for each such rule of the services that exist now."""
-    return tuple(line for old, new in _changed(state, app, spec) for line in _unchecked(old, new))
+    """Warnings of such rules, and of ports that readiness no longer depends on."""
+    now = (state.services[ServiceKey(*app, one)] for one in state.services_of_app.get(app, ()))
+    before = {where: port for one in now for where, port in _targets(one.spec).items()}
+    lines = [line for new in spec.services for line in _by_default(new, before)]
+    for old, new in _changed(state, app, spec):
+        lines += (*_unchecked(old, new), *_no_longer_checked(old, new))
+    return tuple(lines)
 
 
 def _changed(state: State, app: AppKey, spec: AppSpec) -> Iterator[tuple[ServiceSpec, ServiceSpec]]:
@@ -37,12 +43,9 @@ def _changed(state: State, app: AppKey, spec: AppSpec) -> Iterator[tuple[Service
             yield old.spec, new
 
 
-def _following_first_port(old: ServiceSpec, new: ServiceSpec) -> Iterator[tuple[Ingress, int]]:
-    """The rules without `port` that get another one, each with the former."""
-    had = {one.where: one.port or first_port(old) for one in old.ingress}
-    for rule in new.ingress:
-        if not rule.port and had.get(rule.where, 0) not in {0, first_port(new)}:
-            yield rule, had[rule.where]
+def _targets(spec: ServiceSpec) -> dict[str, int]:
+    """The port of the container for each host and path."""
+    return {one.where: one.port or first_port(spec) for one in spec.ingress}
 
 
 def _tcp_ports(spec: ServiceSpec) -> set[int]:
@@ -59,9 +62,34 @@ def _unchecked(old: ServiceSpec, new: ServiceSpec) -> Iterator[str]:
                 f"warning: requests for {rule.where} go to port {rule.port} of {new.name} from now "
                 "on, which is not in its `ports` or `expose`. They fail if nothing listens there"
             )
-    for rule, former in _following_first_port(old, new):
-        if former in _tcp_ports(old) and first_port(new) in _tcp_ports(old):
+
+
+def _by_default(new: ServiceSpec, before: Mapping[str, int]) -> Iterator[str]:
+    """Rules without `port` that get another one than *before*, or one of several."""
+    port = first_port(new)
+    for rule in (one for one in new.ingress if not one.port):
+        former = before.get(rule.where, 0)
+        if port and port != former and (former or len(_tcp_ports(new)) > 1):
+            instead = f" instead of {former}" if former else ""
             yield (
-                f"warning: requests for {rule.where} go to port {first_port(new)} of {new.name} "
-                f"from now on, which is its first one. `port: {former}` in the ingress keeps them"
+                f"warning: requests for {rule.where} go to port {port} of {new.name}{instead}, "
+                "because that is its first one. `port` in the ingress chooses it"
             )
+
+
+def _no_longer_checked(old: ServiceSpec, new: ServiceSpec) -> Iterator[str]:
+    """A port that still gets requests from outside, but no longer decides about readiness."""
+    if new.task.healthcheck is not None or new.task.healthcheck_disabled:
+        return
+    published = (one.target for one in new.task.ports if one.published is not None)
+    used = {*published, *_targets(new).values()}
+    for port in sorted(used & _checked(old) - _checked(new)):
+        yield (
+            f"warning: {new.name} now counts as ready before it listens on port {port}, unless its "
+            "image has a health check. Put that port first again, or add a `healthcheck`"
+        )
+
+
+def _checked(spec: ServiceSpec) -> set[int]:
+    rule = awaited_rule(spec)
+    return {first_port(spec), rule.port if rule else 0} - {0}

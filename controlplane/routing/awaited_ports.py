@@ -1,6 +1,6 @@
-"""Ports that only an ingress names: a task that starts is not ready before it listens there.
+"""Ports of an ingress: a task that starts is not ready before it listens there.
 
-Such a port is not in the spec of the task, because an ingress changes without a restart.
+Such a port need not be in the spec of the task, because an ingress changes without a restart.
 """
 
 from collections.abc import Iterator
@@ -8,11 +8,13 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from controlplane.routing.detours import sharing_network
+from controlplane.routing.entry_points import first_port
 from controlplane.routing.moved_entry_points import is_served
 from controlplane.routing.renumbered import spec_at
 from controlplane.state.tables import Service, State, Task
 from orb.ids import ReplicaKey, ServiceKey
 from orb.lifecycle import Desired
+from orb.spec import ServiceSpec
 from orb.traffic import Ingress
 
 REPLICAS_ASKED: Final = 3
@@ -42,14 +44,24 @@ def awaited_by(state: State, task: Task) -> Awaited:
     spec = spec_at(state, service, task.revision)
     if spec.task.healthcheck is not None or spec.task.healthcheck_disabled:
         return NO_PORT
-    named = {0, *(port.target for port in spec.task.ports)}
-    rule = next((one for one in spec.ingress if one.port not in named), None)
+    rule = awaited_rule(spec)
     if rule is None:
         return NO_PORT
     if any(sharing_network(state, service)):  # a sidecar may start only when the task is ready
-        return Awaited(rule.port, answers=False)
+        is_declared = any(port.target == rule.port for port in spec.task.ports)
+        return NO_PORT if is_declared else Awaited(rule.port, answers=False)
     owners = _owners(state, service, rule)
     return Awaited(rule.port, any(_answers_before(state, one, rule, task) for one in owners))
+
+
+def awaited_rule(spec: ServiceSpec) -> Ingress | None:
+    """The first rule with a port that only an ingress names. Else the first one if none leads to
+    the first port, which may be one for metrics that opens early."""
+    named = {0, *(port.target for port in spec.task.ports)}
+    rule = next((one for one in spec.ingress if one.port not in named), None)
+    if rule is None and all(one.port not in {0, first_port(spec)} for one in spec.ingress):
+        return next(iter(spec.ingress), None)
+    return rule
 
 
 def _owners(state: State, service: Service, rule: Ingress) -> Iterator[Service]:

@@ -18,6 +18,8 @@ TAKES_NOTHING_BACK_RULES: Final = 2
 """Since these rules, a removed service takes back no port or host name that another app has now."""
 COUNTS_REMOVED_RULES: Final = 3
 """Since these rules, a removed service takes back a chosen port only if enough are free."""
+FOLLOWS_TARGET_RULES: Final = 3
+"""Since these rules, a chosen number stays if only the port of the container changes."""
 HTTP_PORT: Final = 80
 HTTPS_PORT: Final = 443
 """The port for requests by host and path on every node."""
@@ -126,7 +128,7 @@ def staying(
 def choose(state: State, service: Service, spec: AppSpec) -> Mapping[str, int]:
     """The ports for those published without a number: the previous ones, else the next free ones
     that no other service of the app specifies. There must be enough."""
-    chosen: dict[str, int] = {}
+    chosen = _renumbered(service, spec) if state.rules >= FOLLOWS_TARGET_RULES else {}
     free = _free_ports(state, spec)
     for port in service.spec.task.ports:
         if _is_chosen(port):
@@ -135,9 +137,24 @@ def choose(state: State, service: Service, spec: AppSpec) -> Mapping[str, int]:
     return chosen
 
 
+def _renumbered(service: Service, spec: AppSpec) -> dict[str, int]:
+    """The number of the one port that has gone, for the one that takes its place. Clients keep it,
+    also after a rollback."""
+    names = {port_name(port) for port in service.spec.task.ports if _is_chosen(port)}
+    gone, new = sorted(service.chosen.keys() - names), sorted(names - service.chosen.keys())
+    if len(gone) != 1 or len(new) != 1 or gone[0].partition("/")[2] != new[0].partition("/")[2]:
+        return {}
+    number = service.chosen[gone[0]]
+    return {} if number in _asked(spec) else {new[0]: number}
+
+
+def _asked(spec: AppSpec) -> set[int]:
+    return {claim.key[0] for one in spec.services for claim in _claims(one)}
+
+
 def _free_ports(state: State, spec: AppSpec) -> Iterator[int]:
     """The free ports of the range; a generator, because this reads all services."""
-    asked = {claim.key[0] for one in spec.services for claim in _claims(one)}
+    asked = _asked(spec)
     yield from (port for port in CHOSEN_PORTS if port not in asked and not _is_taken(state, port))
 
 
@@ -156,7 +173,7 @@ def lack(state: State, app: AppKey, spec: AppSpec) -> str | None:
     if state.rules < COUNTS_NEW_PORTS_RULES:
         wanted = _wanted_without_number(spec)
     else:
-        asked = {claim.key[0] for one in spec.services for claim in _claims(one)}
+        asked = _asked(spec)
         wanted = _to_be_chosen(state, app, spec)
     if wanted and wanted > _numbers_left(state, asked):  # few apps want one: counting takes 1 ms
         first, last = CHOSEN_PORTS[0], CHOSEN_PORTS[-1]

@@ -183,7 +183,8 @@ def _held_as_before(state: State, before: Release, spec: AppSpec, origin: Origin
 def _chosen(state: State, key: AppKey, before: Mapping[str, int]) -> Iterable[str]:
     for name, port in claims.chosen_in(state, key).items():
         if before.get(name) != port:
-            yield f"{name} is published on port {port} of every node, which was free"
+            how = "as the former one" if port in before.values() else "which was free"
+            yield f"{name} is published on port {port} of every node, {how}"
 
 
 def current(state: State, key: AppKey) -> Release | None:

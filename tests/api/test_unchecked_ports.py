@@ -33,7 +33,7 @@ async def running(spec: ServiceSpec) -> Server:
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "expected"), [(0, 8001, [WARNING]), (0, 8000, []), (8001, 8001, []), (81, 0, [])]
+    ("old", "new", "expected"), [(0, 8001, [WARNING]), (0, 8000, []), (8001, 8001, [])]
 )
 async def test_another_port_of_a_host_name(old: int, new: int, expected: list[str]) -> None:
     assert await said(await running(web(old)), web(new)) == expected
@@ -57,18 +57,34 @@ async def test_a_host_name_does_not_follow_a_port_that_comes_first(old: ServiceS
     assert refused.value.remedy == remedy
 
 
-@pytest.mark.parametrize(
-    "new",
-    [web(8000, (9090, 8000)), web(9090, (9090, 8000)), web(0, (8000, 9090)), web(0, (9090,))],
-    ids=["former named", "other named", "added behind", "replaced"],
-)
-async def test_it_goes_where_the_manifest_means(new: ServiceSpec) -> None:
+@pytest.mark.parametrize("new", [web(8000, (9090, 8000)), web(0, (8000, 9090))])
+async def test_nothing_is_said_if_it_stays_at_its_port(new: ServiceSpec) -> None:
     assert await said(await running(web(0)), new) == []
 
 
-async def test_a_second_port_that_moves_up_gets_a_warning() -> None:
+@pytest.mark.parametrize(
+    ("old", "new", "instead"),
+    [
+        (web(0, (8000, 9090)), web(0, (9090,)), " instead of 8000"),
+        (web(0), web(0, (9090,)), " instead of 8000"),
+        (replace(web(0), name="former"), web(0, (9090, 8000)), " instead of 8000"),
+        (replace(web(0, (9090, 8000)), ingress=()), web(0, (9090, 8000)), ""),
+    ],
+    ids=["moves up", "replaced", "renamed", "new rule"],
+)
+async def test_a_port_that_nobody_has_chosen_is_named(old, new, instead) -> None:
     warning = (
-        "warning: requests for shop.test/ go to port 9090 of web from now on, which is its first "
-        "one. `port: 8000` in the ingress keeps them"
+        f"warning: requests for shop.test/ go to port 9090 of web{instead}, because that is its "
+        "first one. `port` in the ingress chooses it"
     )
-    assert await said(await running(web(0, (8000, 9090))), web(0, (9090,))) == [warning]
+    assert await said(await running(old), new) == [warning]
+
+
+async def test_a_rule_that_takes_the_check_of_readiness_from_another_gets_a_warning() -> None:
+    old, admin = web(8000, ()), Ingress(host="admin.test", port=9090, tls="off")
+    server = await running(old)
+    warning = (
+        "warning: web now counts as ready before it listens on port 8000, unless its image has a "
+        "health check. Put that port first again, or add a `healthcheck`"
+    )
+    assert await said(server, replace(old, ingress=(admin, *old.ingress))) == [warning]

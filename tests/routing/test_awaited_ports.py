@@ -50,9 +50,15 @@ def test_a_task_of_the_old_revision_waits_for_the_old_port() -> None:
     assert awaited(releasing(replace(NEW, revision=1), port=82)) == (81, False)
 
 
-def test_no_task_waits_that_has_been_ready_or_names_the_port_itself() -> None:
+def test_no_task_waits_that_has_been_ready() -> None:
     assert awaited(releasing(OLD, replace(NEW, served_since=NEW.since))) == (0, False)
-    assert awaited(releasing(OLD, NEW, declared=(Port(target=81),))) == (0, False)
+
+
+@pytest.mark.parametrize(
+    ("port", "expected"), [(81, (81, True)), (22, (0, False)), (0, (0, False))]
+)
+def test_a_declared_port_is_awaited_if_the_check_connects_to_another(port, expected) -> None:
+    assert awaited(releasing(OLD, NEW, port=port, declared=(Port(target=81),))) == expected
 
 
 def test_a_node_learns_of_a_port_that_is_corrected_while_its_task_waits() -> None:
@@ -66,11 +72,16 @@ def test_a_node_learns_of_a_port_that_is_corrected_while_its_task_waits() -> Non
     assert sent == [[99], [], [81]]
 
 
-@pytest.mark.parametrize(("mode", "answers"), [("service:web", False), ("", True)])
-def test_the_wait_has_a_limit_if_a_sidecar_may_be_the_one_that_listens(
-    mode: str, *, answers: bool
-) -> None:
-    state, side = releasing(OLD, NEW), spec("side")
+@pytest.mark.parametrize(
+    ("mode", "declared", "expected"),
+    [
+        ("service:web", (), (81, False)),
+        ("service:web", (Port(target=81),), (0, False)),
+        ("", (), (81, True)),
+    ],
+)
+def test_the_wait_has_a_limit_if_a_sidecar_may_be_the_one_that_listens(mode, declared, expected):
+    state, side = releasing(OLD, NEW, declared=declared), spec("side")
     container = side.task.container
     container = replace(container, networking=replace(container.networking, mode=mode))
     service = a_service("side", spec=replace(side, task=replace(side.task, container=container)))
@@ -78,7 +89,7 @@ def test_the_wait_has_a_limit_if_a_sidecar_may_be_the_one_that_listens(
     state.ties[WEB.owner] = Ties(
         follows={"side": ("web",)}, followers={"web": ("side",)}, shares={}, counts={}
     )
-    assert awaited(state) == (81, answers)
+    assert awaited(state) == expected
 
 
 def test_a_task_with_a_health_check_is_not_followed() -> None:

@@ -208,6 +208,25 @@ def test_a_port_without_a_number_gets_a_free_one_and_keeps_it() -> None:
     assert answer.details == ("web: image app:v1 -> app:v2", "z: removed")
 
 
+@pytest.mark.parametrize(
+    ("ports", "expected"),
+    [
+        ((published(0, target=81),), {"81/tcp": 30_001}),
+        ((published(0, target=81, protocol=Protocol.UDP),), {"81/udp": 30_000}),
+        ((published(0, target=81), published(0, target=82)), {"81/tcp": 30_000, "82/tcp": 30_002}),
+        ((published(0, target=81), published(30_001, target=9)), {"81/tcp": 30_000}),
+    ],
+    ids=["renumbered", "another protocol", "two new ones", "asked for"],
+)
+def test_a_chosen_number_follows_the_port_that_replaces_its_own(ports, expected) -> None:
+    state = State()
+    do(state, declare(an_app_spec(with_ports("x", published(0)), name="other")))
+    do(state, declare(an_app_spec(with_ports("web", published(0)))))
+    do(state, DeleteApp(app=AppKey("default", "other")))
+    do(state, declare(an_app_spec(with_ports("web", *ports))))
+    assert state.services[ServiceKey(*SHOP, "web")].chosen == expected
+
+
 def test_a_port_that_was_chosen_is_taken() -> None:
     state = State()
     do(state, declare(an_app_spec(with_ports("web", published(0)))))
