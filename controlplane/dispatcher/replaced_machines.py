@@ -8,11 +8,12 @@ from typing import Final
 from controlplane.dispatcher.callers import Claim
 from controlplane.state.former_folders import unnamed
 from controlplane.state.homes import tracked_volumes
+from controlplane.state.last_uses import former_number
 from controlplane.state.records import volume_of
-from controlplane.state.tables import State
+from controlplane.state.tables import Node, State
 from orb.data_folders import main_folders
 from orb.host_paths import is_everywhere
-from orb.ids import NodeName
+from orb.ids import NodeName, ReplicaKey
 from orb.lifecycle import TaskState
 from orb.spec import Mount
 from orb.volumes import binds_data, keeps_data, nameless
@@ -41,7 +42,7 @@ def lost_volumes(state: State, facts: NodeFacts, now: Claim) -> tuple[str, ...]:
     known = state.nodes.get(facts.name)
     had = set(() if known is None else known.facts.volumes)
     if known is None or now.has_other_folder(_before(state, facts.name)):
-        had.update(_needed(state, facts.name), _recorded(state, facts.name))
+        had.update(_needed(state, facts.name), _recorded(state, known) if known else ())
     return tuple(sorted(had.difference(facts.volumes)))
 
 
@@ -86,15 +87,15 @@ def _needed(state: State, node: NodeName) -> Iterator[str]:
             yield from tracked_volumes(service.key, state.spec_of(task))
 
 
-def _recorded(state: State, node: NodeName) -> Iterator[str]:
+def _recorded(state: State, node: Node) -> Iterator[str]:
     """The volumes that replicas have last used on the node, also of services that are stopped or
-    deleted, and those of its global tasks. Its last agent may not have reported them any more."""
-    known = state.nodes.get(node)
-    yield from filter(None, (volume_of(use.key) for use in known.used)) if known else ()
-    for key in dict.fromkeys(task.replica for task in state.tasks_at(node)):
-        service = state.services.get(key.owner)
-        ran = [one for one in state.tasks_in(key) if one.node == node and one.started_at]
-        if service is not None and service.spec.is_global and ran:
-            yield from tracked_volumes(key.owner, state.spec_of(ran[-1]))
+    deleted. Its last agent may not have reported them any more."""
+    yield from filter(None, (volume_of(use.key) for use in node.used))
+    for service in (one for one in state.services.values() if one.spec.is_global):
+        if (number := former_number(node, service.key)) is not None:
+            key = ReplicaKey(*service.key, number)
+            ran = [one for one in state.tasks_in(key) if one.node == node.name and one.started_at]
+            spec = state.spec_of(ran[-1]) if ran else service.spec.task
+            yield from tracked_volumes(service.key, spec)
             app = f"{key.environment}.{key.app}"
             yield from (f"{app}.{nameless(key, folder)}" for folder in unnamed(service))

@@ -10,9 +10,10 @@ from typing import Final
 from controlplane.reconcilers.reached_data import ReachedData
 from controlplane.reconcilers.replica_tasks import Place, is_over
 from controlplane.state.former_revisions import is_off, is_outgoing, own_name
-from controlplane.state.last_tasks import ended_by_itself
+from controlplane.state.last_tasks import ended_by_itself, runs_once
 from controlplane.state.tables import Replica, Service, SpecKey, State, Task
 from controlplane.state.written_volumes import may_meet
+from orb.data_folders import database_mounts
 from orb.ids import AppKey, Millis, ServiceKey
 from orb.lifecycle import ReleaseStatus
 from orb.spec import Mount, TaskSpec
@@ -175,8 +176,8 @@ class DataMoves:
 
     def gained(self, service: Service, data: frozenset[str], giver: SpecKey) -> frozenset[str]:
         """The part of this data of a *giver* that a service only gets when its newest revision
-        opens: not each of its present versions has it, or it has it in another role. It moves
-        there, even if an earlier release shared it."""
+        opens: not each of its present versions has it, or it has it in another role, or it is
+        work on the files of a database. It moves there, even if an earlier release shared it."""
         if service.opened == service.revision or not data:
             return frozenset()
         specs = self._state.specs
@@ -184,6 +185,8 @@ class DataMoves:
         taken = taken_over(service.spec.task, had, specs[giver]) if had else []
         if is_outgoing(self._state, giver[0]):
             taken = []  # it stays until the release is done
+        if runs_once(service.spec):  # such as an upgrade, after a trial beside the database
+            taken += database_mounts(specs[giver])
         kept = data.intersection(*self._each_had(service))
         return data - (kept - _names(taken))
 

@@ -34,12 +34,14 @@ class ReachedData:
         """The folders of the app's databases at or below the binds of a database's tool. A bind
         that is read-only counts too: a copy of the files of a running database is damaged.
 
-        A folder that some revision of the service binds for writing is left to that: a database
+        Except for jobs, a folder that some revision binds for writing is left to that: a database
         gives it up although it still has the project's folder, for instance."""
         found: set[str] = set()
         for top in binds_for_databases(spec):
             found.update(self._by_top(key.owner).get(top, ()))
-        for revision in self._state.revisions_of_service.get(key, ()) if found else ():
+        service = self._state.services.get(key) if found else None
+        is_lasting = service is not None and not service.spec.is_job
+        for revision in self._state.revisions_of_service.get(key, ()) if is_lasting else ():
             found.difference_update(written_paths(self._state.specs[key, revision]))
         return frozenset(found)
 

@@ -22,7 +22,6 @@ from orb.work import Report
 from tests.dispatcher.test_dispatcher import N1, Scene
 from tests.dispatcher.traffic_scene import fall_silent
 from tests.factories import (
-    NOW,
     a_node,
     a_replica,
     a_report,
@@ -90,8 +89,8 @@ def test_a_second_machine_also_lacks_what_stopped_replicas_have_last_used() -> N
 def test_and_the_volumes_of_a_global_task_that_has_run_there(*, has_run: bool) -> None:
     spec = a_service_spec("db", mode=Mode.GLOBAL, task=a_task_spec(mounts=(DATA,)))
     service, replica = replace(a_service("db", spec=spec), keeps=("/db",)), a_replica("db/1")
-    task = replace(a_task(1, "db/1", node="n1"), started_at=NOW if has_run else None)
-    state = a_state_with(a_node_of("bbbb-2222"), service, replica, task)
+    used = (Use(key="default.shop.db/1 global"),) * has_run
+    state = a_state_with(replace(a_node_of("bbbb-2222"), used=used), service, replica)
     names = ("default.shop.data", f"default.shop.{nameless(replica.key, '/db')}")
     assert lost_volumes(state, some_facts("n1"), Claim("cccc-3333", "")) == names * has_run
 

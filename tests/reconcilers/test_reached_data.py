@@ -119,3 +119,15 @@ def test_one_that_has_only_seen_the_folder_waits_for_a_removed_database():
     while "db/1" in " ".join(toy.living()):
         assert [line for line in toy.living() if " r2 " in line] == []
         toy.run(0.5)
+
+
+@pytest.mark.parametrize("database", NEXT)
+@pytest.mark.parametrize("trial", [bind("/srv/pg"), bind("/srv/pg/15", "/old")])
+@pytest.mark.parametrize("real", [bind("/srv/pg"), bind("/srv/pg/15", "/old")])
+def test_it_waits_also_after_a_trial_beside_the_database(database, trial, real):
+    toy = running(db(15), replace(upgrade(trial, "check:1"), update=STOP_FIRST))
+    end(toy, "upgrade")
+    toy.apply_app(NEXT[database], replace(upgrade(real), update=STOP_FIRST))
+    assert turns(toy) == ["db", "upgrade"]
+    end(toy, "upgrade")
+    assert toy.release()[:2] == (2, ReleaseStatus.DONE)
