@@ -146,7 +146,8 @@ def not_written(what: str, error: OSError) -> RuntimeFailure:
 def missing_path(path: str) -> RuntimeFailure:
     """The failure of a task whose bound *path* does not exist here, and may not be created."""
     return RuntimeFailure(
-        f"{path} is not on this node: create it here, or start the node that has it",
+        f"{path} is not on this node: create it here to start without its data, or start the node "
+        "that has it",
         path_missing=True,
     )
 

@@ -6,8 +6,9 @@ from dataclasses import replace
 from controlplane.routing.entry_points import ByEntryPoint, EntryPoint, entry_points_of
 from controlplane.routing.new_paths import above
 from controlplane.state import externals
+from controlplane.state.claims import is_chosen
 from controlplane.state.tables import Service, State
-from orb.spec import ServiceSpec
+from orb.spec import ServiceSpec, TaskSpec
 from orb.work import BoundPort
 
 Numbered = tuple[int, str]
@@ -22,13 +23,25 @@ def renumbered(state: State, service: Service, revision: int) -> Mapping[Numbere
     task = state.specs[service.key, revision]
     own = {(port.target, port.protocol.name.lower()) for port in task.ports}
     now = entry_points_of(service.spec)
+    chosen = _of_chosen(task, service.spec.task, own)
     if own.issuperset(now.values()):
-        return {}
+        return chosen
     former = entry_points_of(spec_at(state, service, revision))
     before = ByEntryPoint(former.items())
     new = {entry_point: port for entry_point, port in now.items() if port not in own}
     found = {port: known for at, port in new.items() if (known := before.get(at))}
-    return {**dict(_of_narrower_rules(gone_ports(former, now), new)), **found}
+    return {**dict(_of_narrower_rules(gone_ports(former, now), new)), **chosen, **found}
+
+
+def _of_chosen(old: TaskSpec, new: TaskSpec, own: set[Numbered]) -> dict[Numbered, Numbered]:
+    """The same for the port that has got the chosen number of another (`claims.choose`)."""
+    had, has = (
+        {(one.target, one.protocol.name.lower()) for one in spec.ports if is_chosen(one)}
+        for spec in (old, new)
+    )
+    gone, added = sorted(had - has), sorted(has - had)
+    is_pair = len(gone) == len(added) == 1 and gone[0][1] == added[0][1]
+    return {added[0]: gone[0]} if is_pair and added[0] not in own else {}
 
 
 def gone_ports(

@@ -57,7 +57,7 @@ def port_name(port: Port) -> str:
 
 def published_as(service: Service, port: Port) -> int | None:
     """The node port for *port*, whether specified or chosen."""
-    if _is_chosen(port):
+    if is_chosen(port):
         return service.chosen.get(port_name(port))
     return port.published
 
@@ -72,7 +72,7 @@ def places_of(service: Service) -> Iterator[PortPlace]:
     """The node ports of the service with their addresses."""
     yield from (_place(claim.key, claim.host_ip) for claim in _claims(service.spec))
     for port in service.spec.task.ports:
-        if _is_chosen(port) and (number := published_as(service, port)):
+        if is_chosen(port) and (number := published_as(service, port)):
             yield place_of(port, number)
 
 
@@ -131,7 +131,7 @@ def choose(state: State, service: Service, spec: AppSpec) -> Mapping[str, int]:
     chosen = _renumbered(service, spec) if state.rules >= FOLLOWS_TARGET_RULES else {}
     free = _free_ports(state, spec)
     for port in service.spec.task.ports:
-        if _is_chosen(port):
+        if is_chosen(port):
             name = port_name(port)
             chosen[name] = chosen.get(name) or service.chosen.get(name) or next(free)
     return chosen
@@ -140,7 +140,7 @@ def choose(state: State, service: Service, spec: AppSpec) -> Mapping[str, int]:
 def _renumbered(service: Service, spec: AppSpec) -> dict[str, int]:
     """The number of the one port that has gone, for the one that takes its place. Clients keep it,
     also after a rollback."""
-    names = {port_name(port) for port in service.spec.task.ports if _is_chosen(port)}
+    names = {port_name(port) for port in service.spec.task.ports if is_chosen(port)}
     gone, new = sorted(service.chosen.keys() - names), sorted(names - service.chosen.keys())
     if len(gone) != 1 or len(new) != 1 or gone[0].partition("/")[2] != new[0].partition("/")[2]:
         return {}
@@ -187,16 +187,16 @@ def _to_be_chosen(state: State, app: AppKey, spec: AppSpec) -> int:
     for one in spec.services:
         service = state.services.get(ServiceKey(*app, one.name))
         had = {} if service is None else service.chosen
-        names = {port_name(port) for port in one.task.ports if _is_chosen(port)}
+        names = {port_name(port) for port in one.task.ports if is_chosen(port)}
         wanted += len(names - had.keys())
     return wanted
 
 
 def _wanted_without_number(spec: AppSpec) -> int:
-    return sum(_is_chosen(port) for service in spec.services for port in service.task.ports)
+    return sum(is_chosen(port) for service in spec.services for port in service.task.ports)
 
 
-def _is_chosen(port: Port) -> bool:
+def is_chosen(port: Port) -> bool:
     """Whether the published port is chosen automatically."""
     return port.published == 0 and port.mode is PublishMode.INGRESS
 

@@ -42,6 +42,10 @@ NO_IMAGES = (
     "the process runtime has no images: start Docker on this node and restart its agent, "
     "or give the service a command"
 )
+NO_PATH = (
+    "/nowhere is not on this node: create it here to start without its data, or start the node "
+    "that has it"
+)
 NO_FOLDER = (
     "the working directory /nowhere does not exist on this machine: "
     "the process runtime has no images"
@@ -812,7 +816,7 @@ def test_the_command_of_another_user_ends_with_its_supervisor_without_the_agent(
         (running("x", stop_signal="SIGNONE"), "there is no signal 'SIGNONE'"),
         (
             running("x", mounts=(Mount(kind=MountKind.BIND, source="/nowhere", target="/x"),)),
-            "/nowhere is not on this node: create it here, or start the node that has it",
+            NO_PATH,
         ),
         (
             running("x", working_dir="/nowhere"),

@@ -11,7 +11,7 @@ from orb.certificates import Account
 from orb.ids import ServiceKey
 from orb.lifecycle import ReleaseStatus
 from orb.routes import Listen, Route, Rule
-from orb.spec import Port, ServiceSpec
+from orb.spec import Port, Protocol, ServiceSpec
 from orb.traffic import TLS_AUTO, TLS_OFF, Ingress
 from orb.work import BoundPort
 from tests.factories import (
@@ -214,3 +214,13 @@ def test_the_former_owner_of_a_host_answers_the_challenges_of_the_new_one(
         (),
         (Rule(host=HOST.host, target=80, challenge=challenge),),
     ]
+
+
+@pytest.mark.parametrize("protocol", [Protocol.TCP, Protocol.UDP])
+def test_an_old_replica_answers_at_a_chosen_number_with_its_former_port(protocol) -> None:
+    after = spec("web", Port(target=81, published=0, protocol=protocol))
+    web = replace(a_service(spec=after, revision=2), chosen={f"81/{protocol.name.lower()}": 30_000})
+    state = state_after(spec("web", Port(target=80, published=0)), [web], task(1, "web/1"))
+    (target,) = the_route(state, WEB).targets
+    ports = {port.container: port.host for port in target.ports}
+    assert ports.get(81) == (32_001 if protocol is Protocol.TCP else None)
