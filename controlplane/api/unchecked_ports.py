@@ -23,7 +23,7 @@ def check_default_ports(state: State, app: AppKey, spec: AppSpec) -> None:
                 raise Conflict(
                     f"requests for {rule.where} would go to port {first_port(new)} of {new.name} "
                     f"instead of {former}: an ingress without `port` takes the first one",
-                    remedy=f"write `port: {former}` in that ingress, or name the other port there",
+                    remedy=f"put {former} first again, or write the wanted `port` in that ingress",
                 )
 
 
@@ -85,8 +85,8 @@ def _no_longer_checked(old: ServiceSpec, new: ServiceSpec) -> Iterator[str]:
     used = {*published, *_targets(new).values()}
     for port in sorted(used & _checked(old) - _checked(new)):
         yield (
-            f"warning: {new.name} now counts as ready before it listens on port {port}, unless its "
-            "image has a health check. Put that port first again, or add a `healthcheck`"
+            f"warning: {new.name} can now count as ready before it listens on port {port}, unless "
+            "its image has a health check. Put that port first, or add a `healthcheck`"
         )
 
 

@@ -11,6 +11,7 @@ from controlplane.routing.detours import sharing_network
 from controlplane.routing.entry_points import first_port
 from controlplane.routing.moved_entry_points import is_served
 from controlplane.routing.renumbered import spec_at
+from controlplane.state.former_revisions import in_last_done
 from controlplane.state.tables import Service, State, Task
 from orb.ids import ReplicaKey, ServiceKey
 from orb.lifecycle import Desired
@@ -44,24 +45,30 @@ def awaited_by(state: State, task: Task) -> Awaited:
     spec = spec_at(state, service, task.revision)
     if spec.task.healthcheck is not None or spec.task.healthcheck_disabled:
         return NO_PORT
-    rule = awaited_rule(spec)
+    has_sidecars = any(sharing_network(state, service))  # one may start only when the task is ready
+    rule = awaited_rule(spec) or (None if has_sidecars else _checked_before(state, service, spec))
     if rule is None:
         return NO_PORT
-    if any(sharing_network(state, service)):  # a sidecar may start only when the task is ready
-        is_declared = any(port.target == rule.port for port in spec.task.ports)
-        return NO_PORT if is_declared else Awaited(rule.port, answers=False)
+    if has_sidecars:
+        return Awaited(rule.port, answers=False)
     owners = _owners(state, service, rule)
     return Awaited(rule.port, any(_answers_before(state, one, rule, task) for one in owners))
 
 
 def awaited_rule(spec: ServiceSpec) -> Ingress | None:
-    """The first rule with a port that only an ingress names. Else the first one if none leads to
-    the first port, which may be one for metrics that opens early."""
+    """The first rule with a port that only an ingress names."""
     named = {0, *(port.target for port in spec.task.ports)}
-    rule = next((one for one in spec.ingress if one.port not in named), None)
-    if rule is None and all(one.port not in {0, first_port(spec)} for one in spec.ingress):
-        return next(iter(spec.ingress), None)
-    return rule
+    return next((one for one in spec.ingress if one.port not in named), None)
+
+
+def _checked_before(state: State, service: Service, spec: ServiceSpec) -> Ingress | None:
+    """The rule whose port was the first in the last good release, and is no longer. Other declared
+    ports may never open, as that of a console which is switched off."""
+    others = [one for one in spec.ingress if one.port not in {0, first_port(spec)}]
+    good = in_last_done(state, service) if others else None
+    is_checked = good and good.task.healthcheck is None and not good.task.healthcheck_disabled
+    former = first_port(good) if good and is_checked else 0
+    return next((one for one in others if one.port == former), None)
 
 
 def _owners(state: State, service: Service, rule: Ingress) -> Iterator[Service]:

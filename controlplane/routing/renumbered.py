@@ -23,7 +23,7 @@ def renumbered(state: State, service: Service, revision: int) -> Mapping[Numbere
     task = state.specs[service.key, revision]
     own = {(port.target, port.protocol.name.lower()) for port in task.ports}
     now = entry_points_of(service.spec)
-    chosen = _of_chosen(task, service.spec.task, own)
+    chosen = _of_chosen(task, service.spec.task, {*own, *now.values()})
     if own.issuperset(now.values()):
         return chosen
     former = entry_points_of(spec_at(state, service, revision))
@@ -33,15 +33,16 @@ def renumbered(state: State, service: Service, revision: int) -> Mapping[Numbere
     return {**dict(_of_narrower_rules(gone_ports(former, now), new)), **chosen, **found}
 
 
-def _of_chosen(old: TaskSpec, new: TaskSpec, own: set[Numbered]) -> dict[Numbered, Numbered]:
-    """The same for the port that has got the chosen number of another (`claims.choose`)."""
+def _of_chosen(old: TaskSpec, new: TaskSpec, used: set[Numbered]) -> dict[Numbered, Numbered]:
+    """The same for the port that has got the chosen number of another (`claims.choose`). Not if it
+    is *used* otherwise, or has another address: that could publish a private port."""
     had, has = (
-        {(one.target, one.protocol.name.lower()) for one in spec.ports if is_chosen(one)}
+        {(p.target, p.protocol.name.lower(), p.host_ip) for p in spec.ports if is_chosen(p)}
         for spec in (old, new)
     )
     gone, added = sorted(had - has), sorted(has - had)
-    is_pair = len(gone) == len(added) == 1 and gone[0][1] == added[0][1]
-    return {added[0]: gone[0]} if is_pair and added[0] not in own else {}
+    is_pair = len(gone) == len(added) == 1 and gone[0][1:] == added[0][1:]
+    return {added[0][:2]: gone[0][:2]} if is_pair and added[0][:2] not in used else {}
 
 
 def gone_ports(

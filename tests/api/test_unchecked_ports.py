@@ -53,11 +53,11 @@ async def test_a_host_name_does_not_follow_a_port_that_comes_first(old: ServiceS
         "requests for shop.test/ would go to port 9090 of web instead of 8000: an ingress without "
         "`port` takes the first one"
     )
-    remedy = "write `port: 8000` in that ingress, or name the other port there"
+    remedy = "put 8000 first again, or write the wanted `port` in that ingress"
     assert refused.value.remedy == remedy
 
 
-@pytest.mark.parametrize("new", [web(8000, (9090, 8000)), web(0, (8000, 9090))])
+@pytest.mark.parametrize("new", [web(8000, (8000, 9090)), web(0, (8000, 9090))])
 async def test_nothing_is_said_if_it_stays_at_its_port(new: ServiceSpec) -> None:
     assert await said(await running(web(0)), new) == []
 
@@ -80,11 +80,20 @@ async def test_a_port_that_nobody_has_chosen_is_named(old, new, instead) -> None
     assert await said(await running(old), new) == [warning]
 
 
-async def test_a_rule_that_takes_the_check_of_readiness_from_another_gets_a_warning() -> None:
-    old, admin = web(8000, ()), Ingress(host="admin.test", port=9090, tls="off")
-    server = await running(old)
+ADMIN = Ingress(host="admin.test", port=9090, tls="off")
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        (web(0), web(8000, (9090, 8000))),
+        (web(8000, ()), replace(web(8000, ()), ingress=(ADMIN, *web(8000).ingress))),
+    ],
+    ids=["port", "rule"],
+)
+async def test_what_takes_the_check_of_readiness_from_the_site_gets_a_warning(old, new) -> None:
     warning = (
-        "warning: web now counts as ready before it listens on port 8000, unless its image has a "
-        "health check. Put that port first again, or add a `healthcheck`"
+        "warning: web can now count as ready before it listens on port 8000, unless its image has "
+        "a health check. Put that port first, or add a `healthcheck`"
     )
-    assert await said(server, replace(old, ingress=(admin, *old.ingress))) == [warning]
+    assert await said(await running(old), new) == [warning]

@@ -54,11 +54,11 @@ def test_no_task_waits_that_has_been_ready() -> None:
     assert awaited(releasing(OLD, replace(NEW, served_since=NEW.since))) == (0, False)
 
 
-@pytest.mark.parametrize(
-    ("port", "expected"), [(81, (81, True)), (22, (0, False)), (0, (0, False))]
-)
-def test_a_declared_port_is_awaited_if_the_check_connects_to_another(port, expected) -> None:
-    assert awaited(releasing(OLD, NEW, port=port, declared=(Port(target=81),))) == expected
+@pytest.mark.parametrize(("first", "expected"), [(81, (81, True)), (22, (0, False))])
+def test_a_declared_port_is_awaited_only_if_it_has_decided_before(first, expected) -> None:
+    before = spec("web", Port(target=first), Port(target=81), host=replace(HOST, port=81))
+    after = spec("web", Port(target=22), Port(target=81), host=replace(HOST, port=81))
+    assert awaited(state_after(before, [a_service(spec=after, revision=2)], OLD, NEW)) == expected
 
 
 def test_a_node_learns_of_a_port_that_is_corrected_while_its_task_waits() -> None:

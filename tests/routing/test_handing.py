@@ -216,11 +216,22 @@ def test_the_former_owner_of_a_host_answers_the_challenges_of_the_new_one(
     ]
 
 
-@pytest.mark.parametrize("protocol", [Protocol.TCP, Protocol.UDP])
-def test_an_old_replica_answers_at_a_chosen_number_with_its_former_port(protocol) -> None:
-    after = spec("web", Port(target=81, published=0, protocol=protocol))
-    web = replace(a_service(spec=after, revision=2), chosen={f"81/{protocol.name.lower()}": 30_000})
-    state = state_after(spec("web", Port(target=80, published=0)), [web], task(1, "web/1"))
-    (target,) = the_route(state, WEB).targets
-    ports = {port.container: port.host for port in target.ports}
-    assert ports.get(81) == (32_001 if protocol is Protocol.TCP else None)
+CHOSEN = Port(target=81, published=0)
+
+
+@pytest.mark.parametrize(
+    ("new", "host", "former_ip", "expected"),
+    [
+        (CHOSEN, None, "", 32_001),
+        (replace(CHOSEN, protocol=Protocol.UDP), None, "", None),
+        (CHOSEN, HOST, "", None),
+        (CHOSEN, None, "127.0.0.1", None),
+    ],
+    ids=["renumbered", "another protocol", "a new host", "private before"],
+)
+def test_an_old_replica_answers_at_a_chosen_number_with_its_port(new, host, former_ip, expected):
+    web = a_service(spec=spec("web", new, host=host), revision=2)
+    web = replace(web, chosen={f"81/{new.protocol.name.lower()}": 30_000})
+    before = spec("web", Port(target=80, published=0, host_ip=former_ip))
+    (target,) = the_route(state_after(before, [web], task(1, "web/1")), WEB).targets
+    assert {port.container: port.host for port in target.ports}.get(81) == expected
