@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from typing import Final
 
 from controlplane.autoscale.load import Metric, Workload
 from controlplane.autoscale.policy import Demand, Situation, decide
@@ -20,6 +21,9 @@ from orb.autoscale import Autoscale
 from orb.ids import ReplicaKey
 from orb.lifecycle import ReleaseStatus
 from orb.spec import REPLICAS_MAX
+
+AT_WORK_MILLI_CPUS: Final = 100
+"""Less than this keeps no service awake."""
 
 
 def autoscale(survey: Survey) -> Iterator[ChooseReplicas]:
@@ -55,7 +59,16 @@ def _may_sleep(survey: Survey, service: Service, situation: Situation) -> bool:
     since = survey.view.workloads[service.key].idle_since_s
     then = situation.now_s - situation.down_after_s
     is_idle = since is not None and since <= then and situation.changed_s <= then
-    return is_idle and not _is_waking(survey, service, then)
+    return is_idle and not (_is_waking(survey, service, then) or _is_at_work(survey, service))
+
+
+def _is_at_work(survey: Survey, service: Service) -> bool:
+    """Whether it uses the CPU that its target allows one replica, as a worker does that gets no
+    requests. Health checks alone can reach the target of a small reservation."""
+    load = survey.view.workloads[service.key].loads.get(Metric.CPU)
+    line, scaling = load and load.line, service.spec.autoscale
+    target = scaling and cpu_target(scaling.cpu, service.spec.task)
+    return bool(line and target and line.value >= max(target, AT_WORK_MILLI_CPUS))
 
 
 def _is_waking(survey: Survey, service: Service, then_s: float) -> bool:

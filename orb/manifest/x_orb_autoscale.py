@@ -71,7 +71,8 @@ def fitted(service: ServiceSpec, place: Place, context: Context) -> ServiceSpec:
     context.problems.warn(
         place,
         "`min` of `autoscale` is 1, not 0: no known port can receive the request that starts it",
-        "Write `expose`, `ports` or the `port` of an ingress.",
+        "If it serves requests, write `expose`, `ports` or the `port` of an ingress. Nothing would "
+        "start a worker again: give it `lag`, or `min: 1`.",
     )
     return replace(service, autoscale=replace(autoscale, least=1))
 
