@@ -15,7 +15,9 @@ _INNER_WORD: Final = re.compile(r"(?<=[a-z0-9])(?=[A-Z])")
 _SO_NAMED: Final = (
     r"[\w.-]*(?:pass(?:w(?:or)?d|phrase)?|pwd|secret|token|credentials?|masterauth|api[-_]?key)"
 )
-_OF_VARIABLES: Final = r"[A-Z0-9_]*(?:_AUTH|(?:SECRET|ACCESS|PRIVATE|MASTER|ENCRYPTION)_?KEY)"
+_OF_VARIABLES: Final = (
+    r"[A-Z0-9_]*(?:_AUTH|(?:SECRET|ACCESS|PRIVATE|MASTER|ENCRYPTION|APP)_?KEY(?:_BASE)?)"
+)
 """Further names. As options, these words more often have a method or a path."""
 _IN_NAMES: Final = "pass pwd secret token credent masterauth key"
 _CUT: Final = r"(?=…(?: -> |; |[ ;>-]{1,3}…$|$))"
@@ -64,7 +66,7 @@ _FORMS: Final = (
     ("@", rf"(?<![^\s@])(?=[^\s@]++@)([^\s@]*?://[^\s/:@]*:)(?!{_DIGEST})[^\s@]++(?=@)"),
     (_IN_NAMES, rf"(?i)((?<![\w.-])--?{_SO_NAMED}(?:=| (?!{_SENTENCE}))){_VALUE}"),
     (_IN_NAMES, rf"(?i)((?<![\w.-])(?=[\w.-]++ ?=){_SO_NAMED} ?= ?){_VALUE}"),
-    ("_auth= key=", rf"((?<![\w.-])(?=\w++=){_OF_VARIABLES}=){_VALUE}"),
+    ("_auth= key= key_base=", rf"((?<![\w.-])(?=\w++=){_OF_VARIABLES}=){_VALUE}"),
     *_after("mysql mariadb", r"(?:mysql|mariadb)", " -p"),
     *_after("redis-cli", r"redis-cli\b", " -a "),
     *_after("mongo cqlsh", r"(?:mongo(?:sh|dump|restore)?|cqlsh)\b", " -p "),

@@ -10,6 +10,7 @@ from controlplane.routing.entry_points import first_port
 from controlplane.state.tables import State
 from orb.errors import Conflict
 from orb.ids import AppKey, ServiceKey
+from orb.lifecycle import ReleaseStatus
 from orb.spec import AppSpec, Protocol, ServiceSpec
 
 
@@ -19,12 +20,23 @@ def check_default_ports(state: State, app: AppKey, spec: AppSpec) -> None:
     for old, new in _changed(state, app, spec):
         had = _targets(old)
         for rule in (one for one in new.ingress if not one.port):
-            if (former := had.get(rule.where)) in _tcp_ports(new) - {first_port(new)}:
+            former, port = had.get(rule.where), first_port(new)
+            if former in _tcp_ports(new) - {port} and not _was_good(state, app, new):
                 raise Conflict(
-                    f"requests for {rule.where} would go to port {first_port(new)} of {new.name} "
+                    f"requests for {rule.where} would go to port {port} of {new.name} "
                     f"instead of {former}: an ingress without `port` takes the first one",
-                    remedy=f"put {former} first again, or write the wanted `port` in that ingress",
+                    remedy=f"write `port: {former}` or `port: {port}` in that ingress",
                 )
+
+
+def _was_good(state: State, app: AppKey, new: ServiceSpec) -> bool:
+    """Whether a release that was done had these ports and rules: a mistake is being reverted."""
+    done = (one for one in state.releases[app].values() if one.status is ReleaseStatus.DONE)
+    return any(
+        (one.name, one.task.ports, one.ingress) == (new.name, new.task.ports, new.ingress)
+        for release in done
+        for one in release.spec.services
+    )
 
 
 def notes_on_unchecked_ports(state: State, app: AppKey, spec: AppSpec) -> tuple[str, ...]:

@@ -23,7 +23,7 @@ from orb.lifecycle import ReleaseStatus
 from orb.spec import REPLICAS_MAX
 
 AT_WORK_MILLI_CPUS: Final = 100
-"""Less than this keeps no service awake."""
+"""Less than this for each replica keeps no service awake."""
 
 
 def autoscale(survey: Survey) -> Iterator[ChooseReplicas]:
@@ -59,16 +59,19 @@ def _may_sleep(survey: Survey, service: Service, situation: Situation) -> bool:
     since = survey.view.workloads[service.key].idle_since_s
     then = situation.now_s - situation.down_after_s
     is_idle = since is not None and since <= then and situation.changed_s <= then
-    return is_idle and not (_is_waking(survey, service, then) or _is_at_work(survey, service))
+    return is_idle and not (_is_waking(survey, service, then) or _is_at_work(survey, service, then))
 
 
-def _is_at_work(survey: Survey, service: Service) -> bool:
-    """Whether it uses the CPU that its target allows one replica, as a worker does that gets no
+def _is_at_work(survey: Survey, service: Service, then_s: float) -> bool:
+    """Whether it has used the CPU of its target since then, as a worker does that gets no
     requests. Health checks alone can reach the target of a small reservation."""
     load = survey.view.workloads[service.key].loads.get(Metric.CPU)
-    line, scaling = load and load.line, service.spec.autoscale
+    scaling = service.spec.autoscale
     target = scaling and cpu_target(scaling.cpu, service.spec.task)
-    return bool(line and target and line.value >= max(target, AT_WORK_MILLI_CPUS))
+    if load is None or load.line is None or not target:
+        return False
+    used = max(load.line.value, load.peak(then_s) or 0)
+    return used >= max(target, AT_WORK_MILLI_CPUS * service.spec.replicas)
 
 
 def _is_waking(survey: Survey, service: Service, then_s: float) -> bool:

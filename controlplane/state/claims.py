@@ -20,6 +20,8 @@ COUNTS_REMOVED_RULES: Final = 3
 """Since these rules, a removed service takes back a chosen port only if enough are free."""
 FOLLOWS_TARGET_RULES: Final = 3
 """Since these rules, a chosen number stays if only the port of the container changes."""
+OWN_HOSTS_RULES: Final = 3
+"""Since these rules, a port that the service's own host names need has its own remedy."""
 HTTP_PORT: Final = 80
 HTTPS_PORT: Final = 443
 """The port for requests by host and path on every node."""
@@ -99,7 +101,8 @@ def objection(state: State, app: AppKey, spec: AppSpec) -> str | None:
             others = [*taken.setdefault(claim.key, []), *_of_others(state, app, spec, claim)]
             for other in others:
                 if _clash(claim, other):
-                    return f"{_conflict(claim, other)}: {_remedy(claim, other, app.environment)}"
+                    remedy = _remedy(claim, other, app.environment, state.rules)
+                    return f"{_conflict(claim, other)}: {remedy}"
             taken[claim.key].append(claim)
         for one in service.ingress:
             if holder := named.get(one.where) or _holder(state, app, one):
@@ -254,11 +257,12 @@ def _conflict(claim: _Claim, other: _Claim) -> str:
     return f"{claim.name}: port {port} of the nodes is published by {other.name} already"
 
 
-def _remedy(claim: _Claim, other: _Claim, environment: str) -> str:
+def _remedy(claim: _Claim, other: _Claim, environment: str, rules: int) -> str:
     """The remedy for the conflict."""
     if other.free_after:
         return f"it is removed, and the port free once its release {other.free_after} is done"
-    if other.name == claim.name and (other.by_rules or claim.by_rules):
+    is_own = other.name == claim.name and (other.by_rules or claim.by_rules)
+    if is_own and rules >= OWN_HOSTS_RULES:
         return "remove it from `ports`, and name the target with `port` in the ingress"
     if other.by_rules:
         return "publish another one, or let it have a host name too (`x-orb.ingress`)"

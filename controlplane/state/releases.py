@@ -183,7 +183,10 @@ def _held_as_before(state: State, before: Release, spec: AppSpec, origin: Origin
 def _chosen(state: State, key: AppKey, before: Mapping[str, int]) -> Iterable[str]:
     for name, port in claims.chosen_in(state, key).items():
         if before.get(name) != port:
-            how = "as the former one" if port in before.values() else "which was free"
+            owner = name.rpartition(" ")[2]
+            had = (number for one, number in before.items() if one.endswith(f" {owner}"))
+            is_kept = state.rules >= claims.FOLLOWS_TARGET_RULES and port in had
+            how = "as the former one" if is_kept else "which was free"
             yield f"{name} is published on port {port} of every node, {how}"
 
 

@@ -53,7 +53,7 @@ async def test_a_host_name_does_not_follow_a_port_that_comes_first(old: ServiceS
         "requests for shop.test/ would go to port 9090 of web instead of 8000: an ingress without "
         "`port` takes the first one"
     )
-    remedy = "put 8000 first again, or write the wanted `port` in that ingress"
+    remedy = "write `port: 8000` or `port: 9090` in that ingress"
     assert refused.value.remedy == remedy
 
 
@@ -78,6 +78,15 @@ async def test_a_port_that_nobody_has_chosen_is_named(old, new, instead) -> None
         "first one. `port` in the ingress chooses it"
     )
     assert await said(await running(old), new) == [warning]
+
+
+async def test_a_wrong_port_can_be_reverted() -> None:
+    good = web(0, (8000, 9090))
+    server = await running(good)
+    await said(server, web(9090, (8000, 9090)))
+    server.toy.run(60, step_ms=2_000)
+    (warning,) = await said(server, good)
+    assert "go to port 8000 of web instead of 9090" in warning
 
 
 ADMIN = Ingress(host="admin.test", port=9090, tls="off")

@@ -162,6 +162,7 @@ def test_passwords_in_connection_strings_are_not_shown(name: str, value: str, sh
         ("redis-cli -a hunter2 ping", "redis-cli -a *** ping"),
         ("sh -c 'REDISCLI_AUTH=hunter2 redis-cli x'", "sh -c 'REDISCLI_AUTH=*** redis-cli x'"),
         ("env S3_ACCESS_KEY=a/b SECRET_KEY=c x", "env S3_ACCESS_KEY=*** SECRET_KEY=*** x"),
+        ("SECRET_KEY_BASE=hunter2 rails s", "SECRET_KEY_BASE=*** rails s"),
         ("initdb --auth=trust", "initdb --auth=trust"),
         ("redis-server --masterauth hunter2", "redis-server --masterauth ***"),
         ("web: environment.DB_PASSWORD changed", "web: environment.DB_PASSWORD changed"),
