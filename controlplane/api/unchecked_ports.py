@@ -7,6 +7,8 @@ from collections.abc import Iterator, Mapping
 
 from controlplane.routing.awaited_ports import awaited_rule
 from controlplane.routing.entry_points import first_port
+from controlplane.state.diffs import by_name
+from controlplane.state.former_revisions import last_done
 from controlplane.state.tables import State
 from orb.errors import Conflict
 from orb.ids import AppKey, ServiceKey
@@ -17,7 +19,7 @@ from orb.spec import AppSpec, Protocol, ServiceSpec
 def check_default_ports(state: State, app: AppKey, spec: AppSpec) -> None:
     """Raises Conflict if a rule without `port` would leave a port that its service still has. A new
     port for administration would then be public."""
-    for old, new in _changed(state, app, spec):
+    for old, new in (*_changed(state, app, spec), *_since_good(state, app, spec)):
         had = _targets(old)
         for rule in (one for one in new.ingress if not one.port):
             former, port = had.get(rule.where), first_port(new)
@@ -53,6 +55,13 @@ def _changed(state: State, app: AppKey, spec: AppSpec) -> Iterator[tuple[Service
     for new in spec.services:
         if old := state.services.get(ServiceKey(*app, new.name)):
             yield old.spec, new
+
+
+def _since_good(state: State, app: AppKey, spec: AppSpec) -> list[tuple[ServiceSpec, ServiceSpec]]:
+    """The same for the last good release, which still serves during a pause."""
+    good = last_done(state, app, state.apps[app].release + 1) if app in state.apps else None
+    had = by_name(good.spec) if good else {}
+    return [(had[new.name], new) for new in spec.services if new.name in had]
 
 
 def _targets(spec: ServiceSpec) -> dict[str, int]:

@@ -23,7 +23,8 @@ from orb.lifecycle import ReleaseStatus
 from orb.spec import REPLICAS_MAX
 
 AT_WORK_MILLI_CPUS: Final = 100
-"""Less than this for each replica keeps no service awake."""
+"""Less than this keeps no service awake. It counts for all replicas together: a worker is scaled up
+until each uses little."""
 
 
 def autoscale(survey: Survey) -> Iterator[ChooseReplicas]:
@@ -71,7 +72,7 @@ def _is_at_work(survey: Survey, service: Service, then_s: float) -> bool:
     if load is None or load.line is None or not target:
         return False
     used = max(load.line.value, load.peak(then_s) or 0)
-    return used >= max(target, AT_WORK_MILLI_CPUS * service.spec.replicas)
+    return used >= max(target, AT_WORK_MILLI_CPUS)
 
 
 def _is_waking(survey: Survey, service: Service, then_s: float) -> bool:

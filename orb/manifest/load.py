@@ -7,16 +7,11 @@ from pathlib import Path
 from typing import Final
 
 from orb.manifest import app_names
+from orb.manifest.advice import advise
 from orb.manifest.app import (
     check_dependencies,
-    note_confining_sidecars,
     note_defaults,
-    note_own_data,
     read_app,
-    warn_of_missing_sidecars,
-    warn_of_shared_addresses,
-    warn_of_surplus_sidecars,
-    warn_of_unreachable,
 )
 from orb.manifest.assemble import Assembly, Origin, folder_of, services_in
 from orb.manifest.build_spec import BuildSpec
@@ -48,18 +43,11 @@ from orb.manifest.files import (
     warn_of_left_override,
     warn_of_misnamed,
 )
-from orb.manifest.fixed_addresses import warn_of_fixed_addresses
-from orb.manifest.hardware import warn_of_hardware
-from orb.manifest.lasting_containers import warn_of_lasting_containers
 from orb.manifest.listed_files import listed_in, why_partial
 from orb.manifest.merge import once, without_directives
-from orb.manifest.network_ports import warn_of_ports_on_networks
 from orb.manifest.nodes import MapNode, Node
-from orb.manifest.ports import warn_of_mail_ports
 from orb.manifest.pre_start import with_jobs
 from orb.manifest.proxy_suggestions import Suggestion, note_proxied
-from orb.manifest.schedulers import warn_of_schedulers
-from orb.manifest.tunnels import warn_of_tunnels
 from orb.manifest.unread_overrides import unread_override
 from orb.spec import DEFAULT_ENVIRONMENT, AppSpec
 from orb.validate import findings
@@ -380,19 +368,7 @@ def _checked(app: AppSpec, context: Context) -> AppSpec:
     app = check_dependencies(app, context)
     for finding in findings(app):
         context.problems.error(context.place(finding.steps), finding.message, finding.remedy)
-    note_own_data(app, context)
-    note_confining_sidecars(app, context)
-    warn_of_missing_sidecars(app, context)
-    warn_of_surplus_sidecars(app, context)
-    warn_of_shared_addresses(app, context)
-    warn_of_fixed_addresses(app, context)
-    warn_of_unreachable(app, context)
-    warn_of_ports_on_networks(app, context)
-    warn_of_mail_ports(app, context)
-    warn_of_lasting_containers(app, context)
-    warn_of_schedulers(app, context)
-    warn_of_hardware(app, context)
-    warn_of_tunnels(app, context)
+    advise(app, context)
     before = context.problems.of(Severity.NOTE)
     note_defaults(app, context)
     notes = context.problems.of(Severity.NOTE)

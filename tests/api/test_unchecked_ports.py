@@ -80,6 +80,13 @@ async def test_a_port_that_nobody_has_chosen_is_named(old, new, instead) -> None
     assert await said(await running(old), new) == [warning]
 
 
+async def test_an_unfinished_release_does_not_hide_the_port_that_serves() -> None:
+    server = await running(web(0))
+    await said(server, web(0, (9090,)))
+    with pytest.raises(Conflict, match="to port 9090 of web instead of 8000"):
+        await said(server, web(0, (9090, 8000)))
+
+
 async def test_a_wrong_port_can_be_reverted() -> None:
     good = web(0, (8000, 9090))
     server = await running(good)

@@ -39,8 +39,8 @@ def replicas_after(samples, milli_cpus, replicas):
     return toy.state.services[WEB].spec.replicas
 
 
-def test_health_checks_of_several_replicas_keep_none_awake():
-    assert replicas_after([3 * 50] * 30, milli_cpus=10, replicas=3) == 0
+def test_a_worker_stays_whose_replicas_each_use_little():
+    assert replicas_after([3 * 50] * 30, milli_cpus=10, replicas=3) == 3
 
 
 @pytest.mark.parametrize(("quiet", "replicas"), [(2, 1), (12, 0)])
