@@ -417,6 +417,10 @@ def test_an_app_that_is_written_out_is_read_back_the_same(
         if ENDPOINT in one.task.container.networking.endpoints:
             said += (f"replicas of {one.name} have the address 10.0.0.5",)
             said += (f"do not reach {one.name} at 10.0.0.5",)
+        name = one.task.container.container_name
+        others = (each for each in app.services if each is not one)
+        if name and any(name in {each.name, each.task.container.container_name} for each in others):
+            said += (f"the name {name} leads to",)
     told = [each.message for each in found.warnings]
     assert [message for message in told if not any(each in message for each in said)] == []
 
