@@ -161,10 +161,10 @@ def _free_ports(state: State, spec: AppSpec) -> Iterator[int]:
     yield from (port for port in CHOSEN_PORTS if port not in asked and not _is_taken(state, port))
 
 
-def chosen_in(state: State, app: AppKey) -> Mapping[str, int]:
-    """The ports chosen for the services of an app, by names such as `port 80/tcp of web`."""
+def chosen_in(state: State, app: AppKey) -> Mapping[tuple[str, str], int]:
+    """The ports chosen for the services of an app, by service and `port_name`."""
     return {
-        f"port {port} of {name}": number
+        (name, port): number
         for name in state.services_of_app.get(app, ())
         for port, number in state.services[ServiceKey(*app, name)].chosen.items()
     }

@@ -180,14 +180,13 @@ def _held_as_before(state: State, before: Release, spec: AppSpec, origin: Origin
     return before if stays else None
 
 
-def _chosen(state: State, key: AppKey, before: Mapping[str, int]) -> Iterable[str]:
-    for name, port in claims.chosen_in(state, key).items():
-        if before.get(name) != port:
-            owner = name.rpartition(" ")[2]
-            had = (number for one, number in before.items() if one.endswith(f" {owner}"))
-            is_kept = state.rules >= claims.FOLLOWS_TARGET_RULES and port in had
+def _chosen(state: State, key: AppKey, before: Mapping[tuple[str, str], int]) -> Iterable[str]:
+    had = {(service, number) for (service, _), number in before.items()}
+    for (service, port), number in claims.chosen_in(state, key).items():
+        if before.get((service, port)) != number:
+            is_kept = state.rules >= claims.FOLLOWS_TARGET_RULES and (service, number) in had
             how = "as the former one" if is_kept else "which was free"
-            yield f"{name} is published on port {port} of every node, {how}"
+            yield f"port {port} of {service} is published on port {number} of every node, {how}"
 
 
 def current(state: State, key: AppKey) -> Release | None:

@@ -11,6 +11,8 @@ from typing import Final, NamedTuple
 
 from orb.validate.shapes import PORT_MAX
 
+TRAEFIK: Final = "Traefik"
+"""Its name in `Proxied.proxy`."""
 _TRAEFIK: Final = "traefik."
 _ROUTER: Final = re.compile(r"traefik\.http\.routers\.([^.]+)\.(.+)")
 _PORT: Final = re.compile(r"traefik\.http\.services\.([^.]+)\.loadbalancer\.server\.port")
@@ -110,7 +112,7 @@ def _of_traefik(labels: Mapping[str, str], defined: Mapping[str, str]) -> Proxie
         if len(known) < len(found_sites):
             unclear.append(rule)
         sites += [site._replace(port=port, strip=bool(stripped), sticky=sticky) for site in known]
-    return Proxied("Traefik", _unique(sites), _unique(guards), _unique(unclear))
+    return Proxied(TRAEFIK, _unique(sites), _unique(guards), _unique(unclear))
 
 
 def _sites_of(rule: str) -> Iterator[Site | None]:

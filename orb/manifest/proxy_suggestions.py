@@ -10,7 +10,7 @@ from orb.manifest.context import Context
 from orb.manifest.diagnostics import Place, excerpt
 from orb.manifest.emit import quoted
 from orb.manifest.nodes import Node
-from orb.manifest.proxy_labels import Proxied, Site, proxied
+from orb.manifest.proxy_labels import TRAEFIK, Proxied, Site, proxied
 from orb.manifest.proxy_variables import as_written
 from orb.manifest.x_orb import ascii_host
 from orb.spec import AppSpec, Protocol, ServiceSpec
@@ -153,7 +153,7 @@ def _chosen_by(said: Proxied, service: ServiceSpec) -> int:
     ports = [one.target for one in service.task.ports if one.protocol is Protocol.TCP]
     if len(set(ports)) <= 1:
         return 0
-    chosen = min(ports) if said.proxy == "Traefik" else _USUAL_PORT
+    chosen = min(ports) if said.proxy == TRAEFIK else _USUAL_PORT
     return 0 if chosen == ports[0] else chosen
 
 

@@ -227,6 +227,17 @@ def test_a_chosen_number_follows_the_port_that_replaces_its_own(ports, expected)
     assert state.services[ServiceKey(*SHOP, "web")].chosen == expected
 
 
+@pytest.mark.parametrize(("name", "how"), [("web", "as the former one"), ("z", "which was free")])
+def test_a_number_is_called_the_former_one_only_for_its_own_service(name: str, how: str) -> None:
+    state = State()
+    do(state, declare(an_app_spec(with_ports("web", published(0)))))
+    others = [with_ports("web")] * (name != "web")
+    answer = do(state, declare(an_app_spec(*others, with_ports(name, published(0, target=81)))))
+    assert isinstance(answer, Applied)
+    line = f"port 81/tcp of {name} is published on port 30000 of every node, {how}"
+    assert line in answer.details
+
+
 def test_a_port_that_was_chosen_is_taken() -> None:
     state = State()
     do(state, declare(an_app_spec(with_ports("web", published(0)))))
