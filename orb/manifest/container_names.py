@@ -18,8 +18,8 @@ def warn_of_shared_names(app: AppSpec, context: Context) -> None:
         if others:
             context.problems.warn(
                 context.place(("services", service.name, "container_name")),
-                f"the name {name} leads to {others[0]} and to {service.name}: each gets a part of "
-                "the calls, and of the data that they write",
+                f"the name {name} leads to {others[0]} and to {service.name}: while both run, "
+                "each gets a part of the calls, and of the data that they write",
                 "Give each service a `container_name` of its own, or remove it.",
             )
 

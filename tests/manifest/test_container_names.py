@@ -5,8 +5,9 @@ import pytest
 from tests.manifest.loading import warnings_of
 
 WARNING = (
-    "the name cache leads to {} and to second: each gets a part of the calls, and of the data "
-    "that they write\n  Give each service a `container_name` of its own, or remove it."
+    "the name cache leads to {} and to second: while both run, each gets a part of the calls, and "
+    "of the data that they write\n  "
+    "Give each service a `container_name` of its own, or remove it."
 )
 
 
