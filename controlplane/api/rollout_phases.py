@@ -8,7 +8,7 @@ from controlplane.api.services import Count
 from controlplane.api.shares import remarks, routed_share
 from controlplane.reconcilers.absent_nodes import awaited_nodes, awaited_until
 from controlplane.reconcilers.deadlines import result_awaited_until
-from controlplane.reconcilers.dependencies import awaited
+from controlplane.reconcilers.dependencies import awaited, awaited_at_start
 from controlplane.reconcilers.failing import is_watched
 from controlplane.reconcilers.steps import baked_at, watched_until
 from controlplane.reconcilers.survey import Survey
@@ -30,6 +30,8 @@ def phase_of(look: Look, survey: Survey, service: Service, release: Release, cou
     if service.opened != service.revision:
         what = awaited(survey, service)
         return f"waits for {what}" if what else "begins"
+    if what := awaited_at_start(survey, service):
+        return f"waits for {what}"
     waits = awaits_node(survey, service, release, count)
     return waits or _while_updated(look, survey, service, release, count)
 

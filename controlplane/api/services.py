@@ -16,7 +16,7 @@ from controlplane.api.traffic import (
     troubles_of_service,
 )
 from controlplane.metrics.backlog import bounds_at
-from controlplane.reconcilers.dependencies import awaited, unmet
+from controlplane.reconcilers.dependencies import awaited, awaited_at_start, unmet
 from controlplane.reconcilers.next_steps import next_step
 from controlplane.reconcilers.recovery_wait import MAY_START_EMPTY, most_after_recovery
 from controlplane.reconcilers.replica_tasks import is_over, place_of
@@ -234,6 +234,8 @@ def why_not(seen: Survey, service: Service, count: Count) -> str:
             return "it waits for the services it depends on"
         if what := awaited(seen, service):
             return f"it waits for {what}"
+    if awaited_at_start(seen, service):
+        return "it waits for the services it depends on"
     short = count.desired - count.ready
     if short > 0:
         return f"{short} of {count.desired} not ready{_colon(count.why)}"

@@ -39,6 +39,7 @@ from controlplane.reconcilers.replica_tasks import place_of, repeats_work, stopp
 from controlplane.reconcilers.restarting_givers import why_giver_returns
 from controlplane.reconcilers.stranded_work import returns_without
 from controlplane.reconcilers.survey import Survey
+from controlplane.reconcilers.switched_on import needs_at_start
 from controlplane.state.commands import OpenService, StopTasks
 from controlplane.state.diffs import by_name
 from controlplane.state.former_revisions import (
@@ -105,15 +106,21 @@ def _loses_data(survey: Survey, service: Service, revision: int) -> bool:
 
 def starts_no_tasks(survey: Survey, service: Service) -> bool:
     """Whether the service may start neither old nor new tasks: the old ones make way for services
-    that take over their data, and the newest revision is not open yet. Or its database moves, or it
-    is removed work."""
+    that take over their data, and the newest revision is not open yet. Or its database moves, it is
+    removed work, or it waits for its dependencies after a stop."""
     if service.key not in survey.starts_no_tasks:
         is_open = service.opened == service.revision
         makes_way = _may_not_start_again if is_open else _makes_way
         moves = any(predecessors(survey, service))
-        is_idle = stays_idle(survey.state, service)
+        is_idle = stays_idle(survey.state, service) or bool(awaited_at_start(survey, service))
         survey.starts_no_tasks[service.key] = moves or is_idle or makes_way(survey, service)
     return survey.starts_no_tasks[service.key]
+
+
+def awaited_at_start(survey: Survey, service: Service) -> str:
+    """The names of the services for which it waits after a stop; empty if none."""
+    needs = needs_at_start(survey, service) if service.opened == service.revision else ()
+    return ", ".join(dict.fromkeys(one.service for one in needs if _unmet(survey, service, one)))
 
 
 def _may_not_start_again(survey: Survey, service: Service) -> bool:

@@ -2,7 +2,7 @@
 
 from typing import Final, NamedTuple
 
-from controlplane.reconcilers.dependencies import starts_no_tasks, waits_for
+from controlplane.reconcilers.dependencies import awaited_at_start, starts_no_tasks, waits_for
 from controlplane.reconcilers.last_attempts import saves_last_attempt
 from controlplane.reconcilers.replica_tasks import (
     Place,
@@ -42,6 +42,8 @@ def next_step(survey: Survey, key: ReplicaKey) -> Next:
     service = survey.state.services.get(key.owner)
     if service is None:
         return NOTHING
+    if what := awaited_at_start(survey, service):
+        return Next(f"waits for {what}")
     found = place_of(survey.state, service, key)
     if found is None or not service.opened:
         return Next(waits_for(survey, service) or "")
