@@ -6,12 +6,9 @@ from typing import Final, Protocol
 from weakref import WeakValueDictionary
 
 from controlplane.api import checks
+from controlplane.api.app_origins import ORIGINS_RULES, notes_on_same_project
 from controlplane.api.awaited_rules import await_rules
-from controlplane.api.checks import (
-    ORIGINS_RULES,
-    check_declared,
-    notes_on_same_project,
-)
+from controlplane.api.checks import check_declared
 from controlplane.api.former_images import check_former_images
 from controlplane.api.former_secrets import (
     still_restored,
@@ -58,6 +55,7 @@ from controlplane.api.unsaved_data import warnings_of_unsaved, with_unsaved_data
 from controlplane.dispatcher.images import Images
 from controlplane.proposer import done
 from controlplane.rehearse.play import fork
+from controlplane.state import restored
 from controlplane.state.commands import (
     Applied,
     Command,
@@ -172,8 +170,10 @@ class Changes:
         await check_former_images(state, self._images, command)
         async with self._turns.lock:
             await checks.check_undo(state, command)
+            found = restored.target(state, command)
+            ports = notes_on_unchecked_ports(state, command.app, found.spec) if found else ()
             reply = await self._released(state, command.app, command, request, author, trace)
-        notes = notes_on_certificates(state, command.app) if reply.changed else ()
+        notes = (*ports, *notes_on_certificates(state, command.app)) if reply.changed else ()
         self._warnings.add(request, notes)
         reply.changes.extend(notes)
         return reply

@@ -1,17 +1,20 @@
 """Checks of an app that both `plan` and `apply` make, so `plan` refuses what `apply` would refuse.
 
-* An app may be replaced only from the project that created it: two folders can share a name.
+* An app may be replaced only from the project that created it (`app_origins`).
 * One manifest in two environments must not share data, names or hosts (`overlaps`).
 * A secret that serves as a certificate must contain a valid certificate.
 * A service must not stop for a successor that cannot start (`successors`).
 * A host name must not move to another port by accident (`unchecked_ports`).
+* Two services with data must not share a `container_name` (`container_names`).
 """
 
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 from dataclasses import replace
-from typing import Final, cast
+from typing import cast
 
+from controlplane.api.app_origins import NAMES_SHOWN_MAX, check_origin
+from controlplane.api.container_names import check_container_names
 from controlplane.api.environments import check_trust
 from controlplane.api.fixed_homes import check_fixed_homes
 from controlplane.api.kept_writers import check_kept_writers
@@ -24,7 +27,7 @@ from controlplane.api.unchecked_ports import check_default_ports
 from controlplane.certificates.web import off_the_loop
 from controlplane.proposer import not_yet
 from controlplane.raft.log import Role
-from controlplane.state import diffs, externals, releases, restored, written_volumes
+from controlplane.state import externals, releases, restored, written_volumes
 from controlplane.state.codec import decode_entry, encode_entry
 from controlplane.state.commands import (
     ApplyApp,
@@ -48,12 +51,6 @@ from orb.trust import needs
 from orb.v1 import control_pb2 as pb
 from orb.validate.app import conflicts
 from orb.volumes import binds_data
-
-ORIGIN_CHARACTERS_MAX: Final = 1_000
-"""The longest origin; a longer one is refused."""
-ORIGINS_RULES: Final = 2
-"""Since these rules (controlplane.state.rules), servers store the origin of an app."""
-NAMES_SHOWN_MAX: Final = 5
 
 
 def check_nothing_lost(look: Look) -> None:
@@ -80,6 +77,7 @@ async def check_declared(
     check_kept_writers(state, app, command.spec, request)
     check_successors(state, app, command.spec)
     check_default_ports(state, app, command.spec)
+    check_container_names(state, app, command.spec)
     if shows_certificates(command.spec):
         await check_app(state, command, now)
 
@@ -164,6 +162,7 @@ def check_scale(state: State, command: ScaleService) -> None:
         )
         spec = replace(release.spec, services=tuple(scaled))
         check_volumes(state, command.service.owner, spec)
+        check_container_names(state, command.service.owner, spec)
         check_overlaps(state, command.service.owner, spec, only_volumes=True)
 
 
@@ -177,41 +176,6 @@ def as_understood[C: Command](look: Look, command: C) -> C:
         raise not_yet(missing, look.agreement)
     entry = Entry(command=command, now=look.now, author="")
     return cast("C", decode_entry(encode_entry(entry, Speaker(words))).command)
-
-
-def check_origin(state: State, app: AppKey, spec: AppSpec, request: pb.ApplyRequest) -> None:
-    """Raises Conflict if the app belongs to another project and would lose or change services.
-
-    A request without an origin names its app explicitly, so it is not checked.
-    """
-    if len(request.origin) > ORIGIN_CHARACTERS_MAX:
-        raise InvalidInput(f"`origin` is longer than {ORIGIN_CHARACTERS_MAX} characters")
-    known = state.apps.get(app)
-    if request.take_over or known is None or request.origin in {"", known.origin}:
-        return
-    now = releases.current(state, app)
-    lost = _lost(now.spec, spec) if known.origin and now is not None else ""
-    if lost:
-        raise Conflict(
-            f"{app.app} is the app of another project, {known.origin}; from {request.origin} "
-            f"this would {lost}",
-            remedy=(
-                "both apps are named after their folders: set another `name:` in this "
-                "manifest, or add --take-over to replace the app"
-            ),
-        )
-
-
-def notes_on_same_project(state: State, app: AppKey, request: pb.ApplyRequest) -> tuple[str, ...]:
-    """Notes about other apps of the project that a new app is made from, as after the folder was
-    renamed: they keep running, and the new app does not get their data."""
-    if not request.origin or app in state.apps:
-        return ()
-    return tuple(
-        f"{key.app} of the same project keeps running beside it; {app.app} starts without its data"
-        for key, known in sorted(state.apps.items())
-        if key.environment == app.environment and known.origin == request.origin
-    )[:NAMES_SHOWN_MAX]
 
 
 def notes_on_data_elsewhere(state: State, app: AppKey, spec: AppSpec) -> tuple[str, ...]:
@@ -262,20 +226,6 @@ def _written_folders(spec: AppSpec) -> dict[tuple[str, str], TaskSpec]:
         if mount.kind is MountKind.BIND and not mount.read_only and "{{" not in mount.source
         if binds_data(mount.source, mount.target)
     }
-
-
-def _lost(now: AppSpec, then: AppSpec) -> str:
-    """The effect on the services of *now*, such as `remove web and change db`; empty for none."""
-    before, after = diffs.by_name(now), diffs.by_name(then)
-    removed = [name for name in before if name not in after]
-    changed = [name for name in before if name in after and before[name] != after[name]]
-    parts = [("remove", removed), ("change", changed)]
-    return " and ".join(f"{verb} {_listed(names)}" for verb, names in parts if names)
-
-
-def _listed(names: list[str]) -> str:
-    more = len(names) - NAMES_SHOWN_MAX
-    return ", ".join(names[:NAMES_SHOWN_MAX]) + (f" and {more} more" if more > 0 else "")
 
 
 def shows_certificates(spec: AppSpec) -> bool:

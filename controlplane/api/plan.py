@@ -6,6 +6,7 @@ from contextlib import nullcontext
 from dataclasses import replace
 from typing import Final
 
+from controlplane.api.app_origins import notes_on_same_project
 from controlplane.api.capacity import idle_though_full
 from controlplane.api.changes import Looks
 from controlplane.api.checks import (
@@ -13,7 +14,6 @@ from controlplane.api.checks import (
     check_declared,
     check_nothing_lost,
     check_undo,
-    notes_on_same_project,
 )
 from controlplane.api.former_images import check_former_images
 from controlplane.api.given_up_data import given_up, warnings_of_return

@@ -20,7 +20,11 @@ SERVICE: Final[Table] = table(
     honoured("cgroup_parent", "the parent of the container's control group; needs permission"),
     honoured("command", "replaces the image's command; text is split into words as by a shell"),
     honoured("configs", "read-only files in the container; a changed file updates the service"),
-    honoured("container_name", "an additional name in its networks; two services share its calls"),
+    honoured(
+        "container_name",
+        "an additional name in its networks; two services share its calls,"
+        " unless both are databases or have different data: that is refused",
+    ),
     ignored("cpu_count", "it is for Windows", "Use `cpus`."),
     ignored("cpu_percent", "it is for Windows", "Use `cpus`."),
     honoured("cpu_period", "the period of `cpu_quota`"),

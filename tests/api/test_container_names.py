@@ -1,0 +1,72 @@
+"""A copied database does not get a part of the writes through its `container_name`."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.api.checks import check_declared, check_scale
+from controlplane.api.container_names import check_container_names
+from controlplane.state.commands import ApplyApp, ScaleService
+from orb.errors import Conflict
+from orb.ids import AppKey, ServiceKey
+from orb.v1 import control_pb2 as pb
+from tests.factories import NOW, a_service_spec, a_volume, an_app_spec
+from tests.reconcilers.test_joiners import Real
+
+SHOP = AppKey("default", "shop")
+REFUSAL = (
+    "a and b have the container_name db: each would get a part of the data that is written to it"
+)
+
+
+def named(name, volume="", *, image="store:1", replicas=1, **more):
+    mounts = (a_volume(volume),) if volume else ()
+    spec = a_service_spec(name, replicas=replicas, image=image, mounts=mounts)
+    container = replace(spec.task.container, **{"container_name": "db"} | more)
+    return replace(spec, task=replace(spec.task, container=container))
+
+
+A, B = named("a", "one"), named("b", "two")
+
+
+def after(*services):
+    toy = Real(nodes=1)
+    toy.apply_app(*services)
+    return toy.state
+
+
+async def test_a_copy_with_its_own_volume_is_refused():
+    command = ApplyApp(environment="default", spec=an_app_spec(B, A))
+    with pytest.raises(Conflict) as refused:
+        await check_declared(after(A), command, pb.ApplyRequest(), NOW)
+    assert refused.value.message == REFUSAL
+
+
+def test_databases_without_a_declared_volume_are_refused():
+    copies = (named(one, image="postgres:17") for one in "ab")
+    with pytest.raises(Conflict, match=REFUSAL):
+        check_container_names(Real().state, SHOP, an_app_spec(*copies))
+
+
+@pytest.mark.parametrize(
+    ("now", "then"),
+    [
+        ((A,), (A, named("b", "two", container_name="db2"))),
+        ((A,), (A, named("b", "two", replicas=0))),
+        ((A,), (A, named("b", "two", networks=("other",)))),
+        ((A,), (A, named("b", "one"))),
+        ((A,), (B,)),
+        ((A,), (named("a"), named("b"))),
+        ((A, B), (named("b", "two", image="store:2"), A)),
+    ],
+    ids=["own name", "off", "other network", "same data", "renamed", "no data", "as before"],
+)
+def test_other_changes_pass(now, then):
+    assert check_container_names(after(*now), SHOP, an_app_spec(*then)) is None
+
+
+def test_a_spare_starts_only_in_place_of_the_other():
+    state, start = after(A, replace(B, replicas=0)), {"service": ServiceKey(*SHOP, "b")}
+    check_scale(state, ScaleService(**start, replicas=1, others={"a": 0}))
+    with pytest.raises(Conflict, match=REFUSAL):
+        check_scale(state, ScaleService(**start, replicas=1))
