@@ -312,6 +312,7 @@ def _merged_request(request: ApplyRequest, seen: Seen, now: Seen, error: Conflic
         with _explain_outdated(app):
             raise error
     both = clashes(seen.spec, mine, now.spec, now.changed_since(seen.release), request.reserving)
+    both = [*both, *_reverted_secrets(seen, now, mine)]
     if both:
         who = "" if now.newest is None else f" by {now.newest.author}"
         what = f"{app} is at release {now.release}{who}, not {seen.release}"
@@ -335,6 +336,14 @@ def _merged_request(request: ApplyRequest, seen: Seen, now: Seen, error: Conflic
     changed.spec.CopyFrom(to_message(whole, types_pb2.AppSpec))
     changed.expected_release = now.release
     return changed
+
+
+def _reverted_secrets(seen: Seen, now: Seen, mine: AppSpec) -> list[str]:
+    """The stored secrets that an undo has changed since the app was *seen*. Any `apply` would
+    bring the stored content back."""
+    undos = (one for one in now.releases if one.restores and not one.automatic)
+    parts = {part for one in undos if one.number > seen.release for part in changed_parts(one)}
+    return sorted(parts.intersection(f"secret {one.name}" for one in mine.secrets if one.external))
 
 
 def _retried(seen: Seen, now: Seen, spec: AppSpec) -> set[str]:

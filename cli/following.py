@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import re
 from collections.abc import Callable
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
@@ -21,7 +20,7 @@ from cli.release_state import ReleaseState, only_other_steps, outcome, with_view
 from cli.rollbacks import remedy_for_failure, warn_of_spared
 from cli.scope import finish, lost_contact
 from cli.screen import Screen, note
-from cli.untried import warn_of_unjudged, warn_of_untried
+from cli.untried import warn_of_outdated, warn_of_unjudged, warn_of_untried
 from orb.errors import Conflict, NotFound, OrbError, Unavailable
 
 if TYPE_CHECKING:
@@ -33,9 +32,6 @@ LOOK_AGAIN_S: Final = 1.0
 LOOKS_WAITING_MAX: Final = 16
 """Queued answers of watches; at the limit the watches wait."""
 _KINDS: Final = ("releases", "services", "replicas", "rollouts")
-
-_FOR_SECRET: Final = re.compile(r"secret \S+ changed")
-"""The reason of a release that `secret set` has made."""
 
 
 async def follow(
@@ -152,6 +148,7 @@ async def report_result(client: Client, known: ReleaseState, screen: Screen, unt
             _warn_of_traffic(known)
             warn_of_untried(known)
             warn_of_unjudged(known)
+            warn_of_outdated(known)
             warn_of_displaced(known)
         case "superseded":
             raise _replaced(known, name)
@@ -234,11 +231,8 @@ async def _paused(client: Client, known: ReleaseState) -> OrbError:
 def _to_former_secrets(known: ReleaseState) -> str:
     """The arguments for `undo` if only stored secrets have changed since the last good release: a
     plain one keeps them."""
-    views = [view for view in known.releases or () if view.number <= known.number]
-    good = max((view.number for view in views if view.status == "done"), default=0)
-    since = [view.reason for view in views if view.number > good]
-    is_secret = good and since and all(map(_FOR_SECRET.fullmatch, since))
-    return f" {good} --with-secrets" if is_secret else ""
+    good = known.release.before_secrets if known.release else 0
+    return f" {good} --with-secrets" if good else ""
 
 
 async def check_current_state(client: Client, known: ReleaseState) -> None:

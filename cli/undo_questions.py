@@ -42,6 +42,8 @@ class Target(NamedTuple):
     """Whether the current one is an undo or a rollback that is under way or has just ended."""
     secret: str = ""
     """The stored secret whose change made the current one, if a plain undo goes back further."""
+    downgraded: tuple[str, ...] = ()
+    """Databases that get a former image, although the current one has not changed theirs."""
 
 
 async def target_of(
@@ -58,17 +60,47 @@ async def target_of(
     if not found:
         return Target(app, services, None)
     current = cast("ReleaseView", found[0])
-    if number is not None:
-        return Target(app, services, current)
+    target = Target(app, services, current)
+    if number is None:
+        target = await _with_recent(client, target, current, with_secrets=with_secrets)
+    downgraded = await _downgraded(client, current, services, number, with_secrets=with_secrets)
+    return target._replace(downgraded=downgraded)
+
+
+async def _with_recent(
+    client: Client, target: Target, current: ReleaseView, *, with_secrets: bool
+) -> Target:
+    """Add what makes an undo without a number go to an unexpected release."""
+    services, environment = target.services, current.environment
     if current.automatic and not services:
         await _check_possible(client, current, with_secrets=with_secrets)
     if secret := await _skipped_secret(client, current, services):
-        return Target(app, services, current, secret=secret)
+        return target._replace(secret=secret)
     undone = 0 if services else await _undone_release(client, environment, current)
     has_returned = await _has_just_returned(client, current)
     if (undone or has_returned) and not (services or current.automatic):
         await _check_possible(client, current, with_secrets=with_secrets)
-    return Target(app, services, current, undone, has_returned)
+    return target._replace(undone=undone, has_just_returned=has_returned)
+
+
+async def _downgraded(
+    client: Client,
+    current: ReleaseView,
+    services: tuple[str, ...],
+    number: int | None,
+    *,
+    with_secrets: bool,
+) -> tuple[str, ...]:
+    """The databases that the undo takes further back than its user may expect. Somebody who names
+    services knows which ones change."""
+    import asyncio
+
+    if not services:
+        with suppress(OrbError, TimeoutError):
+            async with asyncio.timeout(COMPARE_WITHIN_S):
+                check = partial(client.plan_undo, with_secrets=with_secrets, checks_only=True)
+                return (await check(current.environment, current.app, number)).downgraded
+    return ()
 
 
 async def _check_possible(client: Client, current: ReleaseView, *, with_secrets: bool) -> None:
@@ -170,7 +202,8 @@ def ask_or_warn(target: Target, number: int | None, *, yes: bool, with_secrets: 
     """Say what the undo may do unexpectedly; ask if it names no release. Raises Declined."""
     if effect := _effect_on_databases(target, number):
         _say(effect, asks=number is None and not yes)
-    elif target.current and target.secret and not with_secrets:
+        return
+    if target.current and target.secret and not with_secrets:
         # Without the number, it would also revert a release that the secret has interrupted.
         words = (target.app, *target.services, str(target.current.number - 1))
         how = f"orbctl undo {' '.join(words)} --with-secrets"
@@ -183,6 +216,12 @@ def ask_or_warn(target: Target, number: int | None, *, yes: bool, with_secrets: 
         _say(said, asks=not yes and sys.stdin.isatty())
     elif number is None:
         _ask_if_just_undone(target, yes=yes)
+    if target.downgraded:
+        said = (
+            f"This also gives {listed([*target.downgraded])} the image of an earlier release. The "
+            "present one may have converted the data."
+        )
+        _say(said, asks=number is None and not yes and sys.stdin.isatty())
 
 
 def _effect_on_databases(target: Target, number: int | None) -> str:

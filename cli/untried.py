@@ -1,4 +1,4 @@
-"""Warns of a done release whose version no node runs, or no gate has judged."""
+"""Warns of a done release whose version some or all nodes lack, or no gate has judged."""
 
 from cli.formatting import listed
 from cli.release_state import ReleaseState, awaited_parts, has_only_scaled
@@ -36,4 +36,16 @@ def warn_of_unjudged(known: ReleaseState) -> None:
                 f"warning: the gate of {view.service} had too few requests in {steps} of "
                 f"{len(view.steps)}, so only health checks decided\n"
                 "  Raise `bake` or the shares of the `steps`, or lower `min_requests`."
+            )
+
+
+def warn_of_outdated(known: ReleaseState) -> None:
+    """Name the services with replicas that serve with an older version, as `max_failure_ratio`
+    allows. They look ready, and still need a secret that the user may be about to revoke."""
+    for view in known.rollouts or ():
+        if view.old and view.updated < view.desired and view.status == "done":
+            note(
+                f"warning: {view.service} still runs an older version, with its former secrets, in "
+                f"{view.old} of {view.desired} replicas\n"
+                f"  `orbctl describe {known.app}.{view.service}` shows why."
             )

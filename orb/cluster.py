@@ -239,6 +239,9 @@ class ReleaseView:
     """For an automatic rollback: databases that it runs, although the restored release did not."""
     upgraded: tuple[str, ...] = ()
     """For an automatic rollback: databases that do not get the image of the restored release."""
+    before_secrets: int = 0
+    """For a current, paused one: the last good release, if only stored secrets and numbers of
+    replicas have changed since."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -322,6 +325,9 @@ class PlanView:
     notes: tuple[str, ...] = ()
     next_release: int = 0
     """The release after the change; the current one if that is only tried again. 0: not known."""
+    downgraded: tuple[str, ...] = ()
+    """For an undo: databases that get a former image, although the current release has not changed
+    theirs."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from controlplane.api.nodes import listed
-from controlplane.state import diffs, externals
+from controlplane.state import counts, externals
 from controlplane.state.former_revisions import last_done
 from controlplane.state.new_revisions import needs_approval
 from controlplane.state.secrets import specs_to_return_to
@@ -25,12 +25,13 @@ def still_restored(state: State, environment: str, name: str) -> Iterator[str]:
 
 
 def before_new_secrets(state: State, release: Release) -> Release | None:
-    """The last good release, if only stored secrets have changed since: a plain undo keeps them."""
+    """The last good release, if only stored secrets have changed since, and perhaps numbers of
+    replicas: a plain undo keeps the secrets."""
     good = last_done(state, release.app, release.number)
-    if good is None or diffs.same(good.spec, release.spec):
+    if good is None or counts.same_but_counts(good.spec, release.spec):
         return None
     now = externals.as_stored(state, release.app.environment, good.spec)
-    return good if diffs.same(now, release.spec) else None
+    return good if counts.same_but_counts(now, release.spec) else None
 
 
 def warnings_of_old_tasks(state: State, environment: str, name: str) -> Iterator[str]:

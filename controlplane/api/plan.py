@@ -32,9 +32,10 @@ from controlplane.dispatcher.images import Images
 from controlplane.proposer import refusal
 from controlplane.rehearse.outcome import plan_of
 from controlplane.rehearse.play import answer_to, fork, play
-from controlplane.state import releases
+from controlplane.state import releases, restored
 from controlplane.state.commands import ApplyApp, Refused, UndoRelease
 from controlplane.state.tables import State
+from controlplane.state.upgraded_databases import downgraded_by
 from orb.cluster import PlanView
 from orb.concurrency import run_to_its_end
 from orb.errors import InvalidInput
@@ -106,8 +107,19 @@ def _without_simulation(
         raise refusal(answer)
     number = state.apps[app].release if app in state.apps else 0
     return PlanView(
-        environment=app.environment, app=app.app, release=number, changed=answer.changed
+        environment=app.environment,
+        app=app.app,
+        release=number,
+        changed=answer.changed,
+        downgraded=_downgraded(state, command),
     )
+
+
+def _downgraded(state: State, command: ApplyApp | UndoRelease) -> tuple[str, ...]:
+    if isinstance(command, ApplyApp):
+        return ()
+    now, back = releases.current(state, command.app), restored.target(state, command)
+    return downgraded_by(state, now, back.spec) if now and back else ()
 
 
 def _rehearse(
@@ -116,7 +128,7 @@ def _rehearse(
     course = play(state, command, app, now, is_late=gone.is_set)
     if isinstance(course.answer, Refused):
         raise refusal(course.answer)
-    view = plan_of(course)
+    view = replace(plan_of(course), downgraded=_downgraded(state, command))
     warnings = warnings_of(risks_of_change(state, app), course.after)
     warnings += tuple(warnings_of_unsaved(with_unsaved_data(state, app), course.after))
     warnings += _warnings_at_start(state, command, app, now)

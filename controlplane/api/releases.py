@@ -6,6 +6,7 @@ from heapq import nlargest
 from itertools import chain
 from typing import Final
 
+from controlplane.api.former_secrets import before_new_secrets
 from controlplane.api.look import Filter, Look
 from controlplane.api.replicas import number_of
 from controlplane.api.spared_databases import spared_by
@@ -16,6 +17,7 @@ from controlplane.state.upgraded_databases import upgraded_in
 from orb.cluster import EventView, ReleaseView, ServiceView
 from orb.errors import InvalidInput, NotFound
 from orb.ids import AppKey, Millis, ServiceKey
+from orb.lifecycle import ReleaseStatus
 
 RELEASES_SHOWN: Final = 20
 """Releases of an app in one answer, unless the request sets a limit."""
@@ -98,6 +100,8 @@ def _is_of_replica(event: Event, number: int) -> bool:
 
 
 def _release_view(state: State, release: Release, *, current: bool) -> ReleaseView:
+    is_paused = current and release.status is ReleaseStatus.PAUSED
+    good = before_new_secrets(state, release) if is_paused else None
     return ReleaseView(
         environment=release.app.environment,
         app=release.app.app,
@@ -116,6 +120,7 @@ def _release_view(state: State, release: Release, *, current: bool) -> ReleaseVi
         failed_replica=release.failed_replica,
         spared=spared_by(state, release),
         upgraded=upgraded_in(state, release),
+        before_secrets=good.number if good else 0,
     )
 
 

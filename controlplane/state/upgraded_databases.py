@@ -41,6 +41,15 @@ def upgraded_in(state: State, release: Release) -> tuple[str, ...]:
     return tuple(upgraded_since(state, release.app, then.spec, release.spec))
 
 
+def downgraded_by(state: State, now: Release, back: AppSpec) -> tuple[str, ...]:
+    """Those that an undo to *back* changes, apart from the upgrades that the release *now* has
+    made: the person may think of that release only."""
+    before = state.releases[now.app].get(now.number - 1)
+    before = None if now.automatic else before
+    own = upgraded_since(state, now.app, before.spec, now.spec) if before else ()
+    return tuple(one for one in upgraded_since(state, now.app, back, now.spec) if one not in own)
+
+
 def with_upgraded(now: AppSpec, back: AppSpec, names: Collection[str]) -> AppSpec:
     """The app *back* after a rollback, but with these databases as they are *now*."""
     has = diffs.by_name(now)

@@ -454,16 +454,14 @@ def test_a_release_that_is_paused_as_it_fails_shows_the_last_lines_too(
     ]
 
 
-@pytest.mark.parametrize(
-    ("between", "undo"), [("secret key changed", "shop 1 --with-secrets"), ("", "shop")]
-)
+@pytest.mark.parametrize(("good", "undo"), [(1, "shop 1 --with-secrets"), (0, "shop")])
 def test_after_a_pause_for_secrets_the_way_back_restores_them(
-    orbctl: Orbctl, cluster: FakeCluster, between: str, undo: str
+    orbctl: Orbctl, cluster: FakeCluster, good: int, undo: str
 ) -> None:
     _it_is_done(cluster)
     cluster.releases = [
-        a_release_view(3, status="paused", reason="secret pass changed"),
-        a_release_view(2, status="superseded", reason=between, current=False),
+        a_release_view(3, status="paused", reason="restarted", before_secrets=good),
+        a_release_view(2, status="superseded", current=False),
         a_release_view(1, status="done", current=False),
     ]
     assert orbctl("rollout", "status", "shop").stderr.splitlines()[-1] == (

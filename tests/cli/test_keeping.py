@@ -561,6 +561,19 @@ def test_a_saved_plan_does_not_run_a_tool_again_that_was_added_after_it(
         assert _merged_request(request, Seen(1, base), now, Conflict("old")).expected_release == 2
 
 
+@pytest.mark.parametrize(("restores", "is_refused"), [(1, True), (0, False)])
+def test_a_saved_plan_does_not_bring_back_a_secret_that_was_reverted_after_it(
+    home: Path, restores: int, *, is_refused: bool
+) -> None:
+    text = "services: {web: {image: 'web:1', secrets: [pw]}}\nsecrets: {pw: {external: true}}\n"
+    base, mine = (loaded(home, one).app for one in (text, text.replace("web:1", "web:2")))
+    now = Seen(3, base, releases=(a_release_view(3, restores=restores, parts=("secret pw",)),))
+    request = ApplyRequest(spec=to_message(mine, types_pb2.AppSpec), expected_release=2)
+    refusal = pytest.raises(Conflict, match="both change secret pw")
+    with refusal if is_refused else nullcontext():
+        assert _merged_request(request, Seen(2, base), now, Conflict("old")).expected_release == 3
+
+
 def test_a_name_that_a_tool_has_shared_from_the_start_stays(tmp_path: Path, capsys) -> None:
     shares = "new: {networks: {default: {aliases: [database]}}, "
     text = MOVES.replace(', links: ["TO:database"]', "").replace("new: {", shares)

@@ -7,6 +7,7 @@ import pytest
 from tests.cli.conftest import Orbctl
 from tests.cli.fake_control import FakeCluster, a_release_view
 from tests.cli.test_exit_codes import it_is_done
+from tests.cli.test_new import Terminal
 
 BACK = a_release_view(3, automatic=True, restores=1, spared=("db",))
 WARNING = (
@@ -64,3 +65,22 @@ def test_a_kept_upgrade_is_named_and_is_not_undone_without_asking(orbctl, cluste
         "warning: This gives db the image of release 1 of shop. The rollback has kept the new "
         "one, which may have converted the data.\n"
     )
+
+
+@pytest.mark.parametrize(
+    ("words", "has_terminal", "expected"),
+    [
+        ((), True, (1, True, 0)),
+        ((), False, (0, True, 1)),
+        (("-y",), True, (0, True, 1)),
+        (("1",), True, (0, True, 1)),
+        (("web",), True, (0, False, 1)),
+    ],
+)
+def test_an_earlier_upgrade_is_not_undone_silently(orbctl, cluster, words, has_terminal, expected):
+    cluster.releases[:1] = [a_release_view(4, reason="restarted"), replace(BACK, current=False)]
+    plan = replace(cluster.plan, changed=True, downgraded=("db",))
+    cluster.plans_of_undo = {0: plan, 1: plan}
+    result = orbctl("undo", "shop", *words, "-d", given=Terminal(b"n\n") if has_terminal else None)
+    is_told = "This also gives db the image of an earlier release." in result.stderr
+    assert (result.exit_code, is_told, len(cluster.asked("Undo"))) == expected

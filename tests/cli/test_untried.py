@@ -8,6 +8,7 @@ import pytest
 from tests.cli.conftest import Orbctl
 from tests.cli.fake_control import FakeCluster, a_release_view, a_service_view
 from tests.cli.test_apply import a_rollout
+from tests.cli.test_exit_codes import a_service_that, it_is_done
 
 NOT_YET = (
     "warning: no node runs this version of web, so it is untried; "
@@ -66,3 +67,12 @@ def test_a_release_warns_of_its_steps_that_had_too_few_requests(
     result = orbctl("apply")
     said = [line for line in result.stderr.splitlines() if line.startswith("warning")]
     assert (result.exit_code, said) == (0, warnings)
+
+
+@pytest.mark.parametrize(("updated", "old", "warns"), [(2, 1, True), (3, 1, False), (2, 0, False)])
+def test_wait_warns_of_replicas_that_keep_a_former_secret(orbctl, cluster, updated, old, warns):
+    it_is_done(cluster)
+    cluster.rollouts = [replace(a_service_that("healthy"), updated=updated, old=old)]
+    result = orbctl("wait", "shop")
+    said = "warning: web still runs an older version, with its former secrets, in 1 of 3 replicas"
+    assert (result.exit_code, result.stderr.splitlines()[:1]) == (0, [said] * warns)
