@@ -90,7 +90,11 @@ def ls(scope: Scope, *, output: str) -> None:
         found = await client.get(query)
         return [one for one in found if getattr(one, "name", "").startswith(LOGIN_PREFIX)]
 
-    print_views("secrets", scope.run(work), output)
+    found = scope.run(work)
+    if not found and output in {"table", "wide"}:
+        click.echo("There are no logins.", err=True)
+    else:
+        print_views("secrets", found, output)
 
 
 def _name(host: str) -> str:

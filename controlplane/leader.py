@@ -156,6 +156,7 @@ class Leader:
         self._outages.add(traffic, now)
         self._workloads.counted(node, traffic, now)
         self.totals.add(traffic)
+        self.totals.note_open(node, traffic, now)
 
     def waited(self, services: Sequence[ServiceKey], now: Millis) -> None:
         """Record that requests wait at a proxy for these services, which have no ready task."""

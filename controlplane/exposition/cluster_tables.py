@@ -247,9 +247,10 @@ _TRAFFIC: Final = (
     ),
     Family(
         "orb_service_errors_total",
-        "Requests with a status of 500 or more or without an answer, and failed gRPC calls.",
+        "Requests that ended with a status of 500 or more or no answer, and failed gRPC calls.",
         Kind.COUNTER,
     ),
+    Family("orb_service_open_requests", "Requests and connections that are open at proxies."),
     Family(
         "orb_service_request_duration_seconds",
         "How long requests took.",
@@ -262,7 +263,7 @@ _TRAFFIC: Final = (
 def _traffic(totals: Mapping[SpecKey, Total]) -> Iterator[Row]:
     for (service, revision), total in list(totals.items()):
         latency = Distribution(_merged(total.latency))
-        yield [*service, str(revision)], [total.requests, total.errors, latency]
+        yield [*service, str(revision)], [total.requests, total.errors, total.open, latency]
 
 
 def _merged(counts: list[int]) -> list[int]:

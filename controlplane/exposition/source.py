@@ -55,6 +55,7 @@ class Source:
         if with_instruments:
             yield from telemetry.instruments()
         if self._parts.leader.leads:
+            self._parts.leader.totals.count_open(look.now)
             yield from cluster_tables(look, self._parts.leader.totals.known())
 
 

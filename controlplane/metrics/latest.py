@@ -3,6 +3,7 @@
 Monitoring needs counters: the sums of what all proxies counted since this server leads.
 """
 
+from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Final
@@ -82,6 +83,8 @@ class Total:
     errors: int = 0
     latency: list[int] = field(default_factory=lambda: [0] * (len(LATENCY_BOUNDS_MS) + 1))
     """Counts by LATENCY_BOUNDS_MS; the last one is for everything slower."""
+    open: int = 0
+    """Requests and connections that have not ended, as of the last `count_open`."""
 
 
 class Totals:
@@ -90,6 +93,23 @@ class Totals:
     def __init__(self, state: State) -> None:
         self._state = state
         self._of: dict[SpecKey, Total] = {}
+        self._open: dict[NodeName, tuple[Millis, Mapping[SpecKey, int]]] = {}
+        """What was open at the last report of each proxy, with the time."""
+
+    def note_open(self, node: NodeName, traffic: Iterable[Traffic], now: Millis) -> None:
+        """Record what is open at the proxy of *node*."""
+        self._open.pop(node, None)
+        if found := {(one.service, one.revision): one.sessions for one in traffic if one.sessions}:
+            self._open[node] = now, found
+
+    def count_open(self, now: Millis) -> None:
+        """Update `Total.open`, without proxies that no longer report."""
+        self._open = {n: one for n, one in self._open.items() if 0 <= now - one[0] <= FRESH_MS}
+        sums: Counter[SpecKey] = Counter()
+        for _, found in self._open.values():
+            sums.update(found)
+        for key, total in self._of.items():
+            total.open = sums[key]
 
     def add(self, traffic: Iterable[Traffic]) -> None:
         """Add what a proxy has counted since its last report."""
@@ -115,3 +135,4 @@ class Totals:
     def clear(self) -> None:
         """Drop all counters when this server no longer leads."""
         self._of.clear()
+        self._open.clear()

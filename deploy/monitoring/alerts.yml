@@ -158,6 +158,19 @@ groups:
           summary: "{{ $labels.app }}.{{ $labels.service }} in {{ $labels.environment }} fails more than 5 % of its requests"
           description: See `orbctl -e {{ $labels.environment }} logs {{ $labels.app }}.{{ $labels.service }}`. Errors of revision 0 mean that no replica was ready or accepted connections.
 
+      # A request only counts when it ends. A service that has never ended one may not speak HTTP.
+      - alert: OrbServiceHangs
+        expr: >-
+          sum by (cluster, environment, app, service) (delta(orb_service_open_requests[5m])) >= 10
+          and sum by (cluster, environment, app, service) (rate(orb_service_requests_total[5m])) == 0
+          and sum by (cluster, environment, app, service) (max_over_time(orb_service_requests_total[1h])) > 0
+        for: 2m
+        keep_firing_for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.app }}.{{ $labels.service }} in {{ $labels.environment }} gets requests, but has ended none for five minutes"
+          description: It may wait for a lock or another service. See `orbctl -e {{ $labels.environment }} logs {{ $labels.app }}.{{ $labels.service }}`.
+
       - alert: OrbServiceLagUnknown
         expr: max by (cluster, environment, app, service) (orb_service_lag_unknown) == 1
         for: 5m

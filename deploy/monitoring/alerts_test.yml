@@ -57,6 +57,23 @@ tests:
               summary: n1 has less than 10 % of its inodes free at /data
               description: Without inodes no file can be created, although there is free space. See `orbctl top nodes`.
 
+  # `web` hangs. `api` is busy, `db` has only TCP connections, and `chat` has idle WebSockets.
+  - interval: 1m
+    input_series:
+      - { series: 'orb_service_requests_total{service="web"}', values: "0+60x4 240x15" }
+      - { series: 'orb_service_open_requests{service="web"}', values: "0x4 60+60x15" }
+      - { series: 'orb_service_requests_total{service="api"}', values: "0+60x20" }
+      - { series: 'orb_service_open_requests{service="api"}', values: "0+60x20" }
+      - { series: 'orb_service_requests_total{service="db"}', values: "0x20" }
+      - { series: 'orb_service_open_requests{service="db"}', values: "0+60x20" }
+      - { series: 'orb_service_requests_total{service="chat"}', values: "5x20" }
+      - { series: 'orb_service_open_requests{service="chat"}', values: "50x20" }
+    promql_expr_test:
+      - expr: count by (service) (ALERTS{alertname="OrbServiceHangs",alertstate="firing"})
+        eval_time: 13m
+        exp_samples:
+          - { labels: '{service="web"}', value: 1 }
+
   # Clients still ask a service that was scaled to zero.
   - interval: 1m
     input_series:

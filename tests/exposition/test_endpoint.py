@@ -56,6 +56,8 @@ def test_the_leader_tells_of_the_cluster(tmp_path: Path) -> None:
         buckets[-1] = 1
         counted = Traffic(service=web, revision=1, requests=4, errors=1, latency_ms=tuple(buckets))
         served.server._leader.measured([counted, counted], SystemClock().now(), NodeName("n1"))
+        waiting = Traffic(service=web, revision=1, sessions=7)
+        served.server._leader.measured([waiting], SystemClock().now(), NodeName("n1"))
         status, text = await read(await address_of(served), "/metrics")
         assert status == 200
         return samples(text)
@@ -78,6 +80,7 @@ def test_the_leader_tells_of_the_cluster(tmp_path: Path) -> None:
         f"orb_service_ready_replicas{{{web}}}": 2,
         f'orb_service_requests_total{{{web},revision="1"}}': 8,
         f'orb_service_errors_total{{{web},revision="1"}}': 2,
+        f'orb_service_open_requests{{{web},revision="1"}}': 7,
         f'{duration},revision="1",le="0.02"}}': 0,
         f'{duration},revision="1",le="0.05"}}': 6,
         f'{duration},revision="1",le="10.0"}}': 6,

@@ -63,3 +63,23 @@ def test_the_counters_have_the_times_of_retried_requests() -> None:
     totals.add([seen])
 
     assert totals.known() == {(web, NO_REVISION): Total(requests=5, latency=[3, 2, *none])}
+
+
+def test_open_requests_are_those_of_the_last_fresh_report_of_each_proxy() -> None:
+    service = a_service()
+    totals = Totals(a_state_with(service))
+    for node, sessions, at in (
+        ("n1", 9, 0),
+        ("n2", 3, 0),
+        ("n1", 4, 5),
+        ("n3", 8, 5),
+        ("n3", 0, 6),
+    ):
+        traffic = [Traffic(service=service.key, revision=NO_REVISION, sessions=sessions)]
+        totals.add(traffic)
+        totals.note_open(NodeName(node), traffic, Millis(at))
+    found = []
+    for now in (10, FRESH_MS + 1, FRESH_MS + 6):
+        totals.count_open(Millis(now))
+        found += [one.open for one in totals.known().values()]
+    assert found == [7, 4, 0]
