@@ -20,7 +20,7 @@ from cli.release_state import ReleaseState, only_other_steps, outcome, with_view
 from cli.rollbacks import remedy_for_failure, warn_of_spared
 from cli.scope import finish, lost_contact
 from cli.screen import Screen, note
-from cli.untried import warn_of_outdated, warn_of_unjudged, warn_of_untried
+from cli.untried import warn_of_outdated, warn_of_unjudged, warn_of_unserved, warn_of_untried
 from orb.errors import Conflict, NotFound, OrbError, Unavailable
 
 if TYPE_CHECKING:
@@ -149,6 +149,7 @@ async def report_result(client: Client, known: ReleaseState, screen: Screen, unt
             warn_of_untried(known)
             warn_of_unjudged(known)
             warn_of_outdated(known)
+            warn_of_unserved(known)
             warn_of_displaced(known)
         case "superseded":
             raise _replaced(known, name)

@@ -1,16 +1,16 @@
-"""Warns of a done release whose version some or all nodes lack, or no gate has judged."""
+"""Warns of a done release whose version does not run everywhere, or that no gate has judged."""
 
 from cli.formatting import listed
 from cli.release_state import ReleaseState, awaited_parts, has_only_scaled
 from cli.screen import note
+from orb.cluster import ServiceView
 
 
 def warn_of_untried(known: ReleaseState) -> None:
     """Name each such service that the release has changed. Unlike `replicas: 0`, the
     manifest does not show it."""
     for view in known.services or ():
-        is_changed = view.release == known.number or view.name in known.brings
-        if not is_changed or not view.mode.startswith("global") or view.updated:
+        if not _is_changed(known, view) or not view.mode.startswith("global") or view.updated:
             continue
         if view.desired:
             note(
@@ -49,3 +49,23 @@ def warn_of_outdated(known: ReleaseState) -> None:
                 f"{view.old} of {view.desired} replicas\n"
                 f"  `orbctl describe {known.app}.{view.service}` shows why."
             )
+
+
+def warn_of_unserved(known: ReleaseState) -> None:
+    """Name the services that a release does not wait for, although they serve nothing: servers that
+    have ended with exit code 0, and unchanged global ones whose nodes are all away."""
+    for view in known.services or ():
+        where = f"  `orbctl describe {known.app}.{view.name}` shows more."
+        has_ended = view.completed >= view.desired > 0 and not view.mode.endswith("job")
+        is_public = view.rules or any(port.published for port in view.ports)
+        if has_ended and not view.running and is_public:
+            note(
+                f"warning: {view.name} has ended with exit code 0, so nothing answers at its "
+                f"ports\n{where}"
+            )
+        elif view.desired and not view.ready and not _is_changed(known, view):
+            note(f"warning: {view.name} has no ready replica\n{where}")
+
+
+def _is_changed(known: ReleaseState, view: ServiceView) -> bool:
+    return view.release == known.number or view.name in known.brings

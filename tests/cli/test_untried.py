@@ -76,3 +76,24 @@ def test_wait_warns_of_replicas_that_keep_a_former_secret(orbctl, cluster, updat
     result = orbctl("wait", "shop")
     said = "warning: web still runs an older version, with its former secrets, in 1 of 3 replicas"
     assert (result.exit_code, result.stderr.splitlines()[:1]) == (0, [said] * warns)
+
+
+ENDED = {"desired": 1, "running": 0, "ready": 1, "completed": 1}
+AWAY = {"mode": "global", "release": 1, "desired": 1, "running": 0, "ready": 0}
+
+
+@pytest.mark.parametrize(
+    ("changes", "said"),
+    [
+        (ENDED, ["warning: web has ended with exit code 0, so nothing answers at its ports"]),
+        (ENDED | {"ports": ()}, []),
+        (ENDED | {"mode": "replicated-job"}, []),
+        (AWAY, ["warning: web has no ready replica"]),
+        (AWAY | {"desired": 0}, []),
+    ],
+)
+def test_wait_warns_of_a_service_that_serves_nothing(orbctl, cluster, changes, said):
+    it_is_done(cluster)
+    cluster.services, cluster.rollouts = [a_service_view(**changes)], [a_service_that("healthy")]
+    result = orbctl("wait", "shop")
+    assert (result.exit_code, result.stderr.splitlines()[:1]) == (0, said)
