@@ -223,6 +223,8 @@ async def _paused(client: Client, known: ReleaseState) -> OrbError:
             f"continue with `orbctl rollout resume {known.app}`, or choose a release from `orbctl "
             f"rollout history {known.app}` for `orbctl undo {known.app} NUMBER`"
         )
+    elif release is not None and release.only_restarts:
+        remedy = f"correct the cause, and continue with `orbctl rollout resume {known.app}`"
     if release is not None and (person := paused_by(release)):
         return Paused(f"{what} by {plain(person)}", remedy=remedy)
     lines = [f"{what}: {why}", *await last_log_lines(client, known)]

@@ -58,8 +58,8 @@ NOT_YET: Final = "nothing is undone until the images are there, and Ctrl-C cance
     is_flag=True,
     help=(
         "Do not ask. Undo asks only right after an undo, an automatic rollback or a changed "
-        "secret, before it stops a database that a rollback has kept or reverts an earlier upgrade "
-        "of one, and before it repeats finished work that was scaled to 0."
+        "secret, before it stops a database that a rollback has kept, reverts a move or an earlier "
+        "upgrade of one, and before it repeats finished work that was scaled to 0."
     ),
 )
 @no_fetch_option

@@ -5,7 +5,7 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
-from cli.formatting import listed
+from cli.formatting import listed, plain
 from cli.formatting import now as time_now
 from cli.older_servers import changed_parts, paused_by
 from cli.queries import Declined, Query
@@ -42,8 +42,8 @@ class Target(NamedTuple):
     """Whether the current one is an undo or a rollback that is under way or has just ended."""
     secret: str = ""
     """The stored secret whose change made the current one, if a plain undo goes back further."""
-    downgraded: tuple[str, ...] = ()
-    """Databases that get a former image, although the current one has not changed theirs."""
+    risks: tuple[str, ...] = ()
+    """What the undo does to databases, as the servers say it."""
 
 
 async def target_of(
@@ -63,8 +63,8 @@ async def target_of(
     target = Target(app, services, current)
     if number is None:
         target = await _with_recent(client, target, current, with_secrets=with_secrets)
-    downgraded = await _downgraded(client, current, services, number, with_secrets=with_secrets)
-    return target._replace(downgraded=downgraded)
+    risks = await _risks(client, current, services, number, with_secrets=with_secrets)
+    return target._replace(risks=risks)
 
 
 async def _with_recent(
@@ -83,7 +83,7 @@ async def _with_recent(
     return target._replace(undone=undone, has_just_returned=has_returned)
 
 
-async def _downgraded(
+async def _risks(
     client: Client,
     current: ReleaseView,
     services: tuple[str, ...],
@@ -91,15 +91,14 @@ async def _downgraded(
     *,
     with_secrets: bool,
 ) -> tuple[str, ...]:
-    """The databases that the undo takes further back than its user may expect. Somebody who names
-    services knows which ones change."""
+    """What the undo does to databases. Somebody who names services knows which ones change."""
     import asyncio
 
     if not services:
         with suppress(OrbError, TimeoutError):
             async with asyncio.timeout(COMPARE_WITHIN_S):
                 check = partial(client.plan_undo, with_secrets=with_secrets, checks_only=True)
-                return (await check(current.environment, current.app, number)).downgraded
+                return (await check(current.environment, current.app, number)).risks
     return ()
 
 
@@ -216,11 +215,8 @@ def ask_or_warn(target: Target, number: int | None, *, yes: bool, with_secrets: 
         _say(said, asks=not yes and sys.stdin.isatty())
     elif number is None:
         _ask_if_just_undone(target, yes=yes)
-    if target.downgraded:
-        said = (
-            f"This also gives {listed([*target.downgraded])} the image of an earlier release. The "
-            "present one may have converted the data."
-        )
+    if target.risks:
+        said = " ".join(map(plain, target.risks))
         _say(said, asks=number is None and not yes and sys.stdin.isatty())
 
 

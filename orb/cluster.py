@@ -242,6 +242,8 @@ class ReleaseView:
     before_secrets: int = 0
     """For a current, paused one: the last good release, if only stored secrets and numbers of
     replicas have changed since."""
+    only_restarts: bool = False
+    """For the same: whether it only restarts tasks, so that an undo would revert a good release."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -325,9 +327,9 @@ class PlanView:
     notes: tuple[str, ...] = ()
     next_release: int = 0
     """The release after the change; the current one if that is only tried again. 0: not known."""
-    downgraded: tuple[str, ...] = ()
-    """For an undo: databases that get a former image, although the current release has not changed
-    theirs."""
+    risks: tuple[str, ...] = ()
+    """For an undo: a sentence for each database that it takes to former storage, or that it changes
+    more than the current release has."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from controlplane.api.nodes import listed
-from controlplane.state import counts, externals
+from controlplane.state import counts, diffs, externals
 from controlplane.state.former_revisions import last_done
 from controlplane.state.new_revisions import needs_approval
 from controlplane.state.secrets import specs_to_return_to
@@ -32,6 +32,12 @@ def before_new_secrets(state: State, release: Release) -> Release | None:
         return None
     now = externals.as_stored(state, release.app.environment, good.spec)
     return good if counts.same_but_counts(now, release.spec) else None
+
+
+def only_restarts(state: State, release: Release) -> bool:
+    """Whether not even a secret has changed since the last good release: no undo helps."""
+    good = last_done(state, release.app, release.number)
+    return good is not None and diffs.same(good.spec, release.spec)
 
 
 def warnings_of_old_tasks(state: State, environment: str, name: str) -> Iterator[str]:

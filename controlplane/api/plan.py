@@ -27,6 +27,7 @@ from controlplane.api.setup_steps import warnings_of_early_steps
 from controlplane.api.sidecar_folders import notes_on_sidecar_folders
 from controlplane.api.spec_notes import notes_on_spec
 from controlplane.api.unchecked_ports import notes_on_unchecked_ports
+from controlplane.api.undone_databases import risks_of_undo
 from controlplane.api.unsaved_data import warnings_of_unsaved, with_unsaved_data
 from controlplane.dispatcher.images import Images
 from controlplane.proposer import refusal
@@ -35,7 +36,6 @@ from controlplane.rehearse.play import answer_to, fork, play
 from controlplane.state import releases, restored
 from controlplane.state.commands import ApplyApp, Refused, UndoRelease
 from controlplane.state.tables import State
-from controlplane.state.upgraded_databases import downgraded_by
 from orb.cluster import PlanView
 from orb.concurrency import run_to_its_end
 from orb.errors import InvalidInput
@@ -111,15 +111,15 @@ def _without_simulation(
         app=app.app,
         release=number,
         changed=answer.changed,
-        downgraded=_downgraded(state, command),
+        risks=_risks(state, command),
     )
 
 
-def _downgraded(state: State, command: ApplyApp | UndoRelease) -> tuple[str, ...]:
+def _risks(state: State, command: ApplyApp | UndoRelease) -> tuple[str, ...]:
     if isinstance(command, ApplyApp):
         return ()
     now, back = releases.current(state, command.app), restored.target(state, command)
-    return downgraded_by(state, now, back.spec) if now and back else ()
+    return tuple(risks_of_undo(state, now, back.spec)) if now and back else ()
 
 
 def _rehearse(
@@ -128,7 +128,7 @@ def _rehearse(
     course = play(state, command, app, now, is_late=gone.is_set)
     if isinstance(course.answer, Refused):
         raise refusal(course.answer)
-    view = replace(plan_of(course), downgraded=_downgraded(state, command))
+    view = replace(plan_of(course), risks=_risks(state, command))
     warnings = warnings_of(risks_of_change(state, app), course.after)
     warnings += tuple(warnings_of_unsaved(with_unsaved_data(state, app), course.after))
     warnings += _warnings_at_start(state, command, app, now)

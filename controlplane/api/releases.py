@@ -6,7 +6,7 @@ from heapq import nlargest
 from itertools import chain
 from typing import Final
 
-from controlplane.api.former_secrets import before_new_secrets
+from controlplane.api.former_secrets import before_new_secrets, only_restarts
 from controlplane.api.look import Filter, Look
 from controlplane.api.replicas import number_of
 from controlplane.api.spared_databases import spared_by
@@ -121,6 +121,7 @@ def _release_view(state: State, release: Release, *, current: bool) -> ReleaseVi
         spared=spared_by(state, release),
         upgraded=upgraded_in(state, release),
         before_secrets=good.number if good else 0,
+        only_restarts=is_paused and only_restarts(state, release),
     )
 
 

@@ -23,11 +23,16 @@ def not_restored(state: State, back: Release) -> str:
     option, spared = option_for(state, back.app.environment), listed([*spared_by(state, back)])
     kept = spared and f"; the rollback keeps {spared}, which release {then.number} did not run"
     kept += note_on_kept(upgraded_in(state, back))
-    failed = state.releases[back.app].get(back.number - 1, back)
-    kept += "".join(f"; {note}" for note in notes_on_storage(failed.spec, back.spec).values())
+    kept += storage_left(state, back)
     if stopped := note_on_stopped(state, then, back.spec):
         stopped += _how_to_start(state, then, back, option)
     return kept + stopped + note_of_rollback(state, then, back.spec, option)
+
+
+def storage_left(state: State, back: Release) -> str:
+    """The part of it about databases that return to former storage."""
+    failed = state.releases[back.app].get(back.number - 1, back)
+    return "".join(f"; {note}" for note in notes_on_storage(failed.spec, back.spec).values())
 
 
 def _how_to_start(state: State, then: Release, back: Release, option: str) -> str:

@@ -5,13 +5,13 @@ from dataclasses import replace
 from functools import cache, partial
 from typing import Final
 
-from controlplane.api.former_secrets import before_new_secrets
+from controlplane.api.former_secrets import before_new_secrets, only_restarts
 from controlplane.api.look import Filter, Look, option_for, reported
 from controlplane.api.majorities import majority_problems
 from controlplane.api.nodes import listed, natural
 from controlplane.api.paused_services import why_down_in_pause, why_no_return
 from controlplane.api.replicas import NO_REASON, StateReason, state_reason
-from controlplane.api.rollbacks import not_restored
+from controlplane.api.rollbacks import not_restored, storage_left
 from controlplane.api.rollout_phases import (
     ALL_UPDATED,
     awaits_node,
@@ -181,7 +181,9 @@ def _status_of(look: Look, survey: Survey, key: AppKey) -> str:
     if release.status in {ReleaseStatus.PAUSED, ReleaseStatus.FAILED}:
         if release.paused_by:
             return f"{name} is paused by {release.paused_by}: {_listed(look, survey, release)}"
-        return f"{name} {_WORDS[release.status]}: {release.message}{_ways_on(look, release)}"
+        moved = storage_left(look.state, release) if release.automatic else ""
+        why = f"{release.message}{moved}{_ways_on(look, release)}"
+        return f"{name} {_WORDS[release.status]}: {why}"
     if release.automatic:
         return (
             f"{name} returned to release {release.restores} because release "
@@ -204,7 +206,8 @@ def _ways_on(look: Look, release: Release) -> str:
         runs = f"; release {left.number} still serves for {listed(names)}" if names else ""
         return f"{runs}{resume}, `{undo}` returns to the release that was rolled back"
     good = before_new_secrets(look.state, release)
-    if good is None and target(look.state, UndoRelease(app=release.app)) is None:
+    has_target = good or target(look.state, UndoRelease(app=release.app))
+    if not has_target or only_restarts(look.state, release):
         return resume
     undo = f"orbctl undo {app}{'' if good is None else f' {good.number} --with-secrets'}{option}"
     return f"{resume}, `{undo}` goes back"

@@ -250,7 +250,8 @@ def last_good(state: State, now: Release, name: str = "") -> Release | None:
     """The release to which a failure of the service *name* in *now* returns."""
     was_done = now.status is ReleaseStatus.DONE  # if it was done, its version is at fault
     first = counts.introduced_by(state, now) if was_done else now
-    return served_targets.after_failure(state, first, name) or good_before(state, first)
+    scaled = None if was_done else served_targets.before_scaling(state, now, name)
+    return scaled or served_targets.after_failure(state, first, name) or good_before(state, first)
 
 
 def _way_back(state: State, now: Release, command: RollBack) -> _WayBack | None:

@@ -14,6 +14,7 @@ from controlplane.state.tables import Release, State
 from controlplane.state.undone_services import beside_others, in_circle_with
 from orb.combined_specs import with_services
 from orb.ids import ServiceKey
+from orb.lifecycle import ReleaseStatus
 from orb.spec import AppSpec
 
 
@@ -37,6 +38,20 @@ def source_of(
 def after_failure(state: State, now: Release, name: str) -> Release | None:
     """The target if this service fails in *now*; None if that is the last done release."""
     return _with_good_versions(state, source_of(state, now, name), now) if name else None
+
+
+def before_scaling(state: State, now: Release, name: str) -> Release | None:
+    """The target if the service has served in an unfinished release, and was only scaled up since.
+    Its added replicas say nothing about the versions of that release."""
+    kept, found, number = state.releases[now.app], None, now.number - 1
+    while not now.automatic and (one := kept.get(number)):
+        is_replaced = one.status is ReleaseStatus.SUPERSEDED
+        if not is_replaced or not counts.same_but_counts(one.spec, now.spec):
+            break
+        if name in one.served and counts.changes(one.spec, now.spec).get(name, 0) > 0:
+            found = one
+        number -= 1
+    return found
 
 
 def of_undo(state: State, now: Release, others: Iterable[Release], name: str) -> Release | None:

@@ -28,8 +28,9 @@ def upgraded_since(state: State, app: AppKey, then: AppSpec, now: AppSpec) -> li
         one.name
         for one in now.services
         if one.name in had and _is_other_version(had[one.name], one)
-        if set() < (data := _data(state, app, had[one.name])) <= _data(state, app, one)
-        if len(data) > _replaced_volumes(had[one.name].task, one.task)
+        if (data := database_files(state, app, had[one.name]))
+        if data <= database_files(state, app, one)
+        if len(data) > replaced_volumes(had[one.name].task, one.task)
     ]
 
 
@@ -39,15 +40,6 @@ def upgraded_in(state: State, release: Release) -> tuple[str, ...]:
     if then is None or not release.automatic:
         return ()
     return tuple(upgraded_since(state, release.app, then.spec, release.spec))
-
-
-def downgraded_by(state: State, now: Release, back: AppSpec) -> tuple[str, ...]:
-    """Those that an undo to *back* changes, apart from the upgrades that the release *now* has
-    made: the person may think of that release only."""
-    before = state.releases[now.app].get(now.number - 1)
-    before = None if now.automatic else before
-    own = upgraded_since(state, now.app, before.spec, now.spec) if before else ()
-    return tuple(one for one in upgraded_since(state, now.app, back, now.spec) if one not in own)
 
 
 def with_upgraded(now: AppSpec, back: AppSpec, names: Collection[str]) -> AppSpec:
@@ -82,7 +74,7 @@ def _joins(task: TaskSpec) -> set[str]:
     return {task.container.networking.mode, *joined_by(task.container)}
 
 
-def _data(state: State, app: AppKey, spec: ServiceSpec) -> set[tuple[str, ...]]:
+def database_files(state: State, app: AppKey, spec: ServiceSpec) -> set[tuple[str, ...]]:
     """Where it has the files of a database, also in unnamed volumes."""
     container, service = spec.task.container, state.services.get(ServiceKey(*app, spec.name))
     pgdata = container.environment.get("PGDATA", "")
@@ -94,7 +86,7 @@ def _data(state: State, app: AppKey, spec: ServiceSpec) -> set[tuple[str, ...]]:
     }
 
 
-def _replaced_volumes(old: TaskSpec, new: TaskSpec) -> int:
+def replaced_volumes(old: TaskSpec, new: TaskSpec) -> int:
     """How many volumes of the database are surely other ones now, although their keys stay."""
     gets = {one.target: one.volume for one in database_mounts(new)}
     unnamed = (one for one in database_mounts(old) if not one.own_name)

@@ -1735,7 +1735,7 @@ class TaskView(_message.Message):
     def __init__(self, task: _Optional[str] = ..., state: _Optional[str] = ..., desired: _Optional[str] = ..., ready: _Optional[bool] = ..., node: _Optional[str] = ..., release: _Optional[int] = ..., image: _Optional[str] = ..., container_id: _Optional[str] = ..., created_at: _Optional[int] = ..., started_at: _Optional[int] = ..., finished_at: _Optional[int] = ..., exit_code: _Optional[int] = ..., oom_killed: _Optional[bool] = ..., reason: _Optional[str] = ..., placed: _Optional[str] = ..., stop_reason: _Optional[str] = ..., message: _Optional[str] = ..., ports: _Optional[_Iterable[_Union[BoundPort, _Mapping]]] = ...) -> None: ...
 
 class ReleaseView(_message.Message):
-    __slots__ = ("environment", "app", "number", "author", "time", "reason", "status", "message", "current", "changes", "restores", "automatic", "paused_by", "failed_replica", "scaled", "parts", "spared", "upgraded", "before_secrets")
+    __slots__ = ("environment", "app", "number", "author", "time", "reason", "status", "message", "current", "changes", "restores", "automatic", "paused_by", "failed_replica", "scaled", "parts", "spared", "upgraded", "before_secrets", "only_restarts")
     ENVIRONMENT_FIELD_NUMBER: _ClassVar[int]
     APP_FIELD_NUMBER: _ClassVar[int]
     NUMBER_FIELD_NUMBER: _ClassVar[int]
@@ -1755,6 +1755,7 @@ class ReleaseView(_message.Message):
     SPARED_FIELD_NUMBER: _ClassVar[int]
     UPGRADED_FIELD_NUMBER: _ClassVar[int]
     BEFORE_SECRETS_FIELD_NUMBER: _ClassVar[int]
+    ONLY_RESTARTS_FIELD_NUMBER: _ClassVar[int]
     environment: str
     app: str
     number: int
@@ -1774,7 +1775,8 @@ class ReleaseView(_message.Message):
     spared: _containers.RepeatedScalarFieldContainer[str]
     upgraded: _containers.RepeatedScalarFieldContainer[str]
     before_secrets: int
-    def __init__(self, environment: _Optional[str] = ..., app: _Optional[str] = ..., number: _Optional[int] = ..., author: _Optional[str] = ..., time: _Optional[int] = ..., reason: _Optional[str] = ..., status: _Optional[str] = ..., message: _Optional[str] = ..., current: _Optional[bool] = ..., changes: _Optional[_Iterable[str]] = ..., restores: _Optional[int] = ..., automatic: _Optional[bool] = ..., paused_by: _Optional[str] = ..., failed_replica: _Optional[str] = ..., scaled: _Optional[bool] = ..., parts: _Optional[_Iterable[str]] = ..., spared: _Optional[_Iterable[str]] = ..., upgraded: _Optional[_Iterable[str]] = ..., before_secrets: _Optional[int] = ...) -> None: ...
+    only_restarts: bool
+    def __init__(self, environment: _Optional[str] = ..., app: _Optional[str] = ..., number: _Optional[int] = ..., author: _Optional[str] = ..., time: _Optional[int] = ..., reason: _Optional[str] = ..., status: _Optional[str] = ..., message: _Optional[str] = ..., current: _Optional[bool] = ..., changes: _Optional[_Iterable[str]] = ..., restores: _Optional[int] = ..., automatic: _Optional[bool] = ..., paused_by: _Optional[str] = ..., failed_replica: _Optional[str] = ..., scaled: _Optional[bool] = ..., parts: _Optional[_Iterable[str]] = ..., spared: _Optional[_Iterable[str]] = ..., upgraded: _Optional[_Iterable[str]] = ..., before_secrets: _Optional[int] = ..., only_restarts: _Optional[bool] = ...) -> None: ...
 
 class RolloutView(_message.Message):
     __slots__ = ("environment", "app", "service", "release", "status", "phase", "desired", "updated", "old", "step", "steps", "weight", "since", "message", "judged", "health", "failure", "watched", "cause", "unjudged_steps")
@@ -1837,7 +1839,7 @@ class PlannedReplica(_message.Message):
     def __init__(self, name: _Optional[str] = ..., service: _Optional[str] = ..., verb: _Optional[str] = ..., node: _Optional[str] = ..., from_node: _Optional[str] = ..., why: _Optional[str] = ...) -> None: ...
 
 class PlanView(_message.Message):
-    __slots__ = ("environment", "app", "release", "changed", "changes", "replicas", "kept", "surge_tasks", "surge", "lacking", "down", "others", "notes", "next_release", "downgraded")
+    __slots__ = ("environment", "app", "release", "changed", "changes", "replicas", "kept", "surge_tasks", "surge", "lacking", "down", "others", "notes", "next_release", "risks")
     ENVIRONMENT_FIELD_NUMBER: _ClassVar[int]
     APP_FIELD_NUMBER: _ClassVar[int]
     RELEASE_FIELD_NUMBER: _ClassVar[int]
@@ -1852,7 +1854,7 @@ class PlanView(_message.Message):
     OTHERS_FIELD_NUMBER: _ClassVar[int]
     NOTES_FIELD_NUMBER: _ClassVar[int]
     NEXT_RELEASE_FIELD_NUMBER: _ClassVar[int]
-    DOWNGRADED_FIELD_NUMBER: _ClassVar[int]
+    RISKS_FIELD_NUMBER: _ClassVar[int]
     environment: str
     app: str
     release: int
@@ -1867,8 +1869,8 @@ class PlanView(_message.Message):
     others: _containers.RepeatedScalarFieldContainer[str]
     notes: _containers.RepeatedScalarFieldContainer[str]
     next_release: int
-    downgraded: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, environment: _Optional[str] = ..., app: _Optional[str] = ..., release: _Optional[int] = ..., changed: _Optional[bool] = ..., changes: _Optional[_Iterable[str]] = ..., replicas: _Optional[_Iterable[_Union[PlannedReplica, _Mapping]]] = ..., kept: _Optional[int] = ..., surge_tasks: _Optional[int] = ..., surge: _Optional[_Union[Amounts, _Mapping]] = ..., lacking: _Optional[_Iterable[str]] = ..., down: _Optional[_Iterable[str]] = ..., others: _Optional[_Iterable[str]] = ..., notes: _Optional[_Iterable[str]] = ..., next_release: _Optional[int] = ..., downgraded: _Optional[_Iterable[str]] = ...) -> None: ...
+    risks: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, environment: _Optional[str] = ..., app: _Optional[str] = ..., release: _Optional[int] = ..., changed: _Optional[bool] = ..., changes: _Optional[_Iterable[str]] = ..., replicas: _Optional[_Iterable[_Union[PlannedReplica, _Mapping]]] = ..., kept: _Optional[int] = ..., surge_tasks: _Optional[int] = ..., surge: _Optional[_Union[Amounts, _Mapping]] = ..., lacking: _Optional[_Iterable[str]] = ..., down: _Optional[_Iterable[str]] = ..., others: _Optional[_Iterable[str]] = ..., notes: _Optional[_Iterable[str]] = ..., next_release: _Optional[int] = ..., risks: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class FileView(_message.Message):
     __slots__ = ("environment", "app", "name", "digest", "size_bytes", "external", "users", "changed_at", "author")

@@ -470,6 +470,14 @@ def test_after_a_pause_for_secrets_the_way_back_restores_them(
     )
 
 
+def test_a_paused_restart_offers_no_undo(orbctl: Orbctl, cluster: FakeCluster) -> None:
+    _it_is_done(cluster)
+    cluster.releases = [a_release_view(3, status="paused", only_restarts=True)]
+    assert orbctl("rollout", "status", "shop").stderr.splitlines()[-1] == (
+        "  → correct the cause, and continue with `orbctl rollout resume shop`"
+    )
+
+
 def test_a_paused_rollback_offers_no_undo_without_a_number(
     orbctl: Orbctl, cluster: FakeCluster
 ) -> None:

@@ -77,10 +77,10 @@ def test_a_kept_upgrade_is_named_and_is_not_undone_without_asking(orbctl, cluste
         (("web",), True, (0, False, 1)),
     ],
 )
-def test_an_earlier_upgrade_is_not_undone_silently(orbctl, cluster, words, has_terminal, expected):
+def test_a_risk_for_a_database_is_said_first(orbctl, cluster, words, has_terminal, expected):
     cluster.releases[:1] = [a_release_view(4, reason="restarted"), replace(BACK, current=False)]
-    plan = replace(cluster.plan, changed=True, downgraded=("db",))
+    plan = replace(cluster.plan, changed=True, risks=("db stops.",))
     cluster.plans_of_undo = {0: plan, 1: plan}
     result = orbctl("undo", "shop", *words, "-d", given=Terminal(b"n\n") if has_terminal else None)
-    is_told = "This also gives db the image of an earlier release." in result.stderr
+    is_told = "db stops." in result.stderr
     assert (result.exit_code, is_told, len(cluster.asked("Undo"))) == expected

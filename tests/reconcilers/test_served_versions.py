@@ -302,3 +302,26 @@ def test_bad_releases_beside_a_canary_never_skip_a_version(seed):
             shop.images = images
             assert {*images.values()} <= shop.running()
             assert shop.running() - before <= {change.get("mail")}
+
+
+@pytest.mark.parametrize("numbers", [(4,), (4, 5)])
+def test_added_replicas_that_fail_take_only_their_scaling_back(numbers):
+    shop, api = beside_a_canary(), ServiceKey(*SHOP, "api")
+    had = shop.toy.state.services[api].spec.replicas
+    shop.toy.behaviour = lambda task: (
+        failed(task) if task.replica.owner == api and task.replica.number > had else None
+    )
+    for number in numbers:
+        shop.toy.do(ScaleService(service=api, replicas=number))
+    shop.toy.run(200, 2_000)
+    assert (shop.running(), shop.toy.state.services[api].spec.replicas) == (BEFORE, had)
+    shop.do(SteerRollout(app=SHOP, wish=Steering.FINISH))
+    assert (shop.running(), shop.toy.release()[1]) == (BEFORE - {"app:v1"}, S.DONE)
+
+
+def test_a_scaled_version_whose_former_replicas_fail_too_is_rolled_back():
+    shop = beside_a_canary()
+    shop.broken.add("api:2")
+    shop.toy.do(ScaleService(service=ServiceKey(*SHOP, "api"), replicas=5))
+    shop.toy.run(400, 2_000)
+    assert (shop.running(), shop.toy.release()[1]) == (FIRST, S.DONE)
