@@ -96,6 +96,7 @@ async def check_undo(state: State, command: UndoRelease) -> None:
     check_volumes(state, command.app, found.spec)
     check_overlaps(state, command.app, found.spec, only_volumes=True)
     check_successors(state, command.app, found.spec)
+    check_container_names(state, command.app, found.spec)
     spec = restored.undone_spec(state, command, found)
     for name, content in _new_certificates(state, command.app, spec).items():
         await _check(state, command.app, name, content)

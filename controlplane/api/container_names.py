@@ -6,7 +6,6 @@ may share one while they take turns.
 
 from collections.abc import Iterator
 
-from controlplane.state import releases
 from controlplane.state.former_revisions import data_of, is_off
 from controlplane.state.tables import State
 from orb.container import DEFAULT_NETWORK
@@ -18,11 +17,12 @@ from orb.spec import AppSpec, TaskSpec
 
 
 def check_container_names(state: State, app: AppKey, spec: AppSpec) -> None:
-    """Raises Conflict if such a name begins to lead to two services."""
-    now = releases.current(state, app)
-    known = set(_shared(now.spec)) if now else set()
-    for name, first, second in _shared(spec):
-        if (name, first, second) not in known:
+    """Raises Conflict if such a name leads to a service that has shared it in no kept release."""
+    found = list(_shared(spec))
+    kept = state.releases.get(app, {}).values() if found else ()
+    known = {(name, one) for each in kept for name, *both in _shared(each.spec) for one in both}
+    for name, first, second in found:
+        if not {(name, first), (name, second)} <= known:
             raise Conflict(
                 f"{first} and {second} have the container_name {name}: each would get a part of "
                 "the data that is written to it",

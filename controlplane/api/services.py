@@ -226,6 +226,8 @@ def _kept(look: Look, service: Service) -> Callable[[ReplicaKey], bool]:
 
 def why_not(seen: Survey, service: Service, count: Count) -> str:
     """Why the service differs from its spec; empty if it does not."""
+    if awaited_at_start(seen, service):
+        return "it waits for the services it depends on"
     if service.spec.is_job:
         short = max(0, count.desired - count.completed)
         return f"{short} of {count.desired} not completed{_colon(count.why)}" if short else ""
@@ -234,8 +236,6 @@ def why_not(seen: Survey, service: Service, count: Count) -> str:
             return "it waits for the services it depends on"
         if what := awaited(seen, service):
             return f"it waits for {what}"
-    if awaited_at_start(seen, service):
-        return "it waits for the services it depends on"
     short = count.desired - count.ready
     if short > 0:
         return f"{short} of {count.desired} not ready{_colon(count.why)}"

@@ -19,6 +19,7 @@ from controlplane.reconcilers.first_data import awaited_services
 from controlplane.reconcilers.long_stops import long_stops
 from controlplane.reconcilers.recovery_wait import would_wait
 from controlplane.reconcilers.survey import Survey
+from controlplane.reconcilers.switched_on import first_created
 from controlplane.state.last_tasks import ended_by_itself, has_succeeded
 from controlplane.state.shares import is_in_steps
 from controlplane.state.sidecars import arrivals
@@ -190,6 +191,7 @@ def _last_progress(survey: Survey, service: Service) -> Millis:
     joined = (at for task in new if task.served_since for at in arrivals(survey.state, task))
     worked = _interrupted_at(survey, service, new)
     last = max(service.rollout.began_at, service.since, *served, *joined, *done, *lost, *worked)
+    last = max([last, *first_created(survey, service)])
     return max([last, *long_stops(survey, service, last)])
 
 

@@ -58,8 +58,6 @@ class Survey(TaskSurvey):
     """Caches for completed work which changed dependencies it has not waited for."""
     member_links: dict[AppKey, Mapping[str, Sequence[str]]] = field(default_factory=dict)
     """Caches for the members of database clusters which other members they need."""
-    switched_on: dict[AppKey, Mapping[str, Millis]] = field(default_factory=dict)
-    """Caches when stopped services were started again."""
     exchange_waits: dict[ServiceKey, bool] = field(default_factory=dict)
     """Caches, by the first service of an exchange of data, whether one waits for other services."""
     exchange_in_use: dict[ServiceKey, str | None] = field(default_factory=dict)

@@ -1,9 +1,10 @@
 """The part of a survey that does not depend on releases: facts about tasks and their data."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import chain
+from typing import NamedTuple
 
 from controlplane.reconcilers.data_moves import DataMoves
 from controlplane.reconcilers.reached_data import ReachedData
@@ -17,6 +18,15 @@ from controlplane.state.view import View
 from orb.ids import AppKey, Millis, NodeName, ReplicaKey, ServiceKey
 from orb.lifecycle import RUNNING, Availability, NodeStatus
 from orb.one_time_work import is_asked_for_health
+from orb.resources import Resources
+
+
+class SwitchedOn(NamedTuple):
+    """The stopped services of an app that recent releases have started again."""
+
+    since: Mapping[str, Millis]
+    needs: Resources
+    """What all replicas of the app reserve that have no node yet."""
 
 
 @dataclass(frozen=True)
@@ -28,6 +38,8 @@ class TaskSurvey:
     suitability: Suitability
     needs_surplus_room: dict[ServiceKey, bool] = field(default_factory=dict)
     """Caches for which services a waiting task would fit without the surplus ones."""
+    switched_on: dict[AppKey, SwitchedOn] = field(default_factory=dict)
+    """Caches which stopped services were started again."""
     _data_users: dict[AppKey, dict[str, dict[ServiceKey, None]]] = field(default_factory=dict)
     _data_homes: dict[ReplicaKey, NodeName | None] = field(default_factory=dict)
     _sidecar_folders: dict[ReplicaKey, NodeName | None] = field(default_factory=dict)

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from controlplane.api.checks import check_declared, check_scale
+from controlplane.api.checks import check_declared, check_scale, check_undo
 from controlplane.api.container_names import check_container_names
-from controlplane.state.commands import ApplyApp, ScaleService
+from controlplane.state.commands import ApplyApp, ScaleService, UndoRelease
 from orb.errors import Conflict
 from orb.ids import AppKey, ServiceKey
 from orb.v1 import control_pb2 as pb
@@ -57,9 +57,19 @@ def test_databases_without_a_declared_volume_are_refused():
         ((A,), (A, named("b", "one"))),
         ((A,), (B,)),
         ((A,), (named("a"), named("b"))),
+        ((A, B, named("c", "three")), (B, named("c", "three"))),
         ((A, B), (named("b", "two", image="store:2"), A)),
     ],
-    ids=["own name", "off", "other network", "same data", "renamed", "no data", "as before"],
+    ids=[
+        "own name",
+        "off",
+        "other network",
+        "same data",
+        "renamed",
+        "no data",
+        "one less",
+        "as before",
+    ],
 )
 def test_other_changes_pass(now, then):
     assert check_container_names(after(*now), SHOP, an_app_spec(*then)) is None
@@ -70,3 +80,18 @@ def test_a_spare_starts_only_in_place_of_the_other():
     check_scale(state, ScaleService(**start, replicas=1, others={"a": 0}))
     with pytest.raises(Conflict, match=REFUSAL):
         check_scale(state, ScaleService(**start, replicas=1))
+
+
+def test_a_pair_that_was_stopped_starts_again():
+    toy = Real(nodes=1)
+    for replicas in (1, 0):
+        toy.apply_app(replace(A, replicas=replicas), replace(B, replicas=replicas))
+    assert check_container_names(toy.state, SHOP, an_app_spec(A, B)) is None
+
+
+async def test_an_undo_does_not_bring_one_back_beside_its_successor():
+    toy = Real(nodes=1)
+    for one in (A, B):
+        toy.apply_app(one)
+    with pytest.raises(Conflict, match=REFUSAL):
+        await check_undo(toy.state, UndoRelease(app=SHOP, services=("a",), to=1))

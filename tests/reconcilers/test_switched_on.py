@@ -7,7 +7,9 @@ import pytest
 from controlplane.api.look import Filter
 from controlplane.api.status import status
 from orb.lifecycle import ReleaseStatus, TaskState
+from orb.resources import Resources
 from orb.spec import Condition, Dependency, RestartCondition, RestartPolicy
+from orb.traffic import RolloutSpec
 from orb.work import Report
 from tests.api.looks import a_look
 from tests.factories import a_service_spec
@@ -32,7 +34,7 @@ class Stopped(Real):
 
     def __init__(self, *services, kept=(), loads_s=60):
         super().__init__(nodes=2, behaviour=self.behave)
-        self.loads_s, self.crashes = 0, ()
+        self.loads_s, self.starts_s, self.crashes = 0, 0, ()
         self.apply_app(*services)
         self.run(20, 2_000)
         self.apply_app(*(one if one.name in kept else scaled(one, 0) for one in services))
@@ -45,7 +47,7 @@ class Stopped(Real):
             return failed(task)
         if name == "migrate" and age_s >= 10:
             return Report(task=task.id, state=TaskState.STOPPED, exit_code=0)
-        is_ready = not name.startswith("db") or age_s >= self.loads_s
+        is_ready = age_s >= (self.loads_s if name.startswith("db") else self.starts_s)
         return Report(task=task.id, state=TaskState.RUNNING, ready=is_ready)
 
     def starts(self, *services, seconds=100):
@@ -123,3 +125,37 @@ def test_only_the_first_task_waits():
 def test_members_of_a_database_cluster_start_together():
     members = member(1), member(2), member(3)
     assert Stopped(*members).starts(*members, seconds=10) == {"db1": 0, "db2": 0, "db3": 0}
+
+
+def reserving(service, cpus):
+    task = replace(service.task, reservations=Resources(milli_cpus=cpus * 1_000))
+    return replace(service, task=task)
+
+
+def test_it_does_not_wait_if_others_could_take_its_room():
+    worker = a_service_spec("worker", replicas=2, restart=RestartPolicy())
+    services = reserving(DB, 16), reserving(WEB, 56), reserving(worker, 16)
+    toy = Stopped(*services[:2])
+    toy.apply_app(*services[:2])
+    for replicas in (None, 0):
+        toy.run(100, 2_000)
+        toy.apply_app(*(one if replicas is None else scaled(one, 0) for one in services))
+    toy.run(20, 2_000)
+    toy.began = toy.now
+    assert toy.starts(*services) == {"db": 0, "web": 0, "worker": 0}
+    assert toy.release() == (6, ReleaseStatus.DONE, "")
+
+
+@pytest.mark.parametrize("hasty", ["web", "proxy"])
+def test_the_wait_uses_up_no_deadline(hasty):
+    needs = (Dependency(service="web", condition=Condition.HEALTHY),)
+    proxy = a_service_spec("proxy", replicas=1, restart=RestartPolicy(), depends_on=needs)
+    minute = RolloutSpec(deadline_ms=60_000)
+    services = [
+        replace(one, rollout=minute) if one.name == hasty else one for one in (DB, WEB, proxy)
+    ]
+    toy = Stopped(*services, loads_s=100)
+    toy.run(900, 20_000)
+    toy.starts_s, toy.began = 40, toy.now
+    assert toy.starts(*services, seconds=140) == {"db": 0, "web": 3, "proxy": 3}
+    assert toy.release() == (3, ReleaseStatus.DONE, "")
