@@ -62,3 +62,9 @@ def test_a_taken_port_that_docker_28_has_chosen_itself_is_recognised() -> None:
     failure = refusal(why, 500)
 
     assert (failure.taken_port, failure.no_room) == (0, True)
+
+
+def test_a_taken_fixed_address_is_not_mistaken_for_a_port() -> None:
+    assert in_short("Address already in use") == (
+        "Address already in use: another container on its network has its fixed address"
+    )

@@ -97,6 +97,8 @@ def in_short(explanation: str) -> str:
         return f"port {taken[1] or taken[2]} is taken on this machine"
     if _LONG_HOST_NAME in explanation:
         return "cannot start it: its `hostname` has more than 64 characters"
+    if explanation.strip() == "Address already in use":
+        return "Address already in use: another container on its network has its fixed address"
     found = _NOT_STARTED.fullmatch(explanation.strip())
     return f"cannot start it: {found['why']}" if found else explanation
 

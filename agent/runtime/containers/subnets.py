@@ -8,6 +8,7 @@ import contextlib
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
+from itertools import islice
 from typing import Any, Final
 
 from docker import types
@@ -27,6 +28,9 @@ Make = Callable[[types.IPAMConfig], Awaitable[str]]
 
 PARTS_MAX: Final = 4_096
 """Parts of a subnet that are examined."""
+IPV6_RANGE: Final = 112
+"""The prefix length of a chosen range for IPv6. It lies at the start of its subnet: Docker Engine 20
+assigns no address from the upper half of a large one."""
 
 Network = IPv4Network | IPv6Network
 Address = IPv4Address | IPv6Address
@@ -214,10 +218,17 @@ def sparing(pool: IpamPool, reserved: Sequence[str]) -> IpamPool:
     subnet = ip_network(pool.subnet or text, strict=False)
     gateway = pool.gateway or _first(subnet, taken)
     kept = {subnet.network_address, subnet.broadcast_address}
-    free = _largest_free(whole, taken, kept | ({ip_address(gateway)} if gateway else set()))
+    kept |= {ip_address(gateway)} if gateway else set()
+    is_large = whole.version == 6 and whole.prefixlen < IPV6_RANGE
+    free = (_first_free(whole, taken) if is_large else None) or _largest_free(whole, taken, kept)
     if free is None:
         return pool
     return replace(pool, ip_range=str(free), gateway=gateway)
+
+
+def _first_free(whole: Network, taken: Sequence[Address]) -> Network | None:
+    parts: Iterable[Network] = islice(whole.subnets(new_prefix=IPV6_RANGE), PARTS_MAX)
+    return next((part for part in parts if not any(one in part for one in taken)), None)
 
 
 def _largest_free(
