@@ -29,8 +29,8 @@ Make = Callable[[types.IPAMConfig], Awaitable[str]]
 PARTS_MAX: Final = 4_096
 """Parts of a subnet that are examined."""
 IPV6_RANGE: Final = 112
-"""The prefix length of a chosen range for IPv6. It lies at the start of its subnet: Docker Engine 20
-assigns no address from the upper half of a large one."""
+"""The prefix length of a chosen range for IPv6. It lies at the start of its subnet: Docker Engine
+20 assigns no address from the upper half of a large one."""
 
 Network = IPv4Network | IPv6Network
 Address = IPv4Address | IPv6Address
