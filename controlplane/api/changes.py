@@ -55,7 +55,6 @@ from controlplane.api.unsaved_data import warnings_of_unsaved, with_unsaved_data
 from controlplane.dispatcher.images import Images
 from controlplane.proposer import done
 from controlplane.rehearse.play import fork
-from controlplane.state import restored
 from controlplane.state.commands import (
     Applied,
     Command,
@@ -78,7 +77,6 @@ from orb.errors import Conflict, InvalidInput, NotFound, OrbError
 from orb.ids import AppKey, Millis, NodeName
 from orb.lifecycle import Availability
 from orb.logs import Logger
-from orb.spec import AppSpec
 from orb.v1 import control_pb2 as pb
 from orb.validate.contents import check_secret
 
@@ -130,7 +128,8 @@ class Changes:
             await check_declared(state, command, request, look.now)
             notes = notes_on_same_project(state, app, request)
             notes += notes_on_spec(state, app, command.spec)
-            notes += _notes_on_change(state, app, command.spec)
+            notes += notes_on_replaced_data(state, app, command.spec)
+            notes += notes_on_unchecked_ports(state, app, command.spec)
             may_warn = meets_outside_data(state, app, command.spec)
             may_warn = may_warn or may_leave_folders(state, app, command.spec)
             before = fork(state) if may_warn else None
@@ -170,10 +169,8 @@ class Changes:
         await check_former_images(state, self._images, command)
         async with self._turns.lock:
             await checks.check_undo(state, command)
-            found = restored.target(state, command)
-            early = () if found is None else _notes_on_change(state, command.app, found.spec)
             reply = await self._released(state, command.app, command, request, author, trace)
-        notes = (*early, *notes_on_certificates(state, command.app)) if reply.changed else ()
+        notes = notes_on_certificates(state, command.app) if reply.changed else ()
         self._warnings.add(request, notes)
         reply.changes.extend(notes)
         return reply
@@ -373,10 +370,6 @@ class Changes:
             applied = await self._proposed(command, request, author, span.traceparent)
         _SECONDS.record(self._clock.monotonic() - started)
         return applied
-
-
-def _notes_on_change(state: State, app: AppKey, spec: AppSpec) -> tuple[str, ...]:
-    return notes_on_replaced_data(state, app, spec) + notes_on_unchecked_ports(state, app, spec)
 
 
 def _reply(app: str, applied: Applied, warnings: tuple[str, ...] = ()) -> pb.ApplyReply:

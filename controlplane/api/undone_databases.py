@@ -10,7 +10,7 @@ from controlplane.state.diffs import by_name
 from controlplane.state.former_revisions import is_off
 from controlplane.state.tables import Release, State
 from controlplane.state.upgraded_databases import database_files, has_same_image, replaced_volumes
-from orb.data_folders import database_mounts, exchanged_storage
+from orb.data_folders import database_mounts, exchanged_storage, is_database_image
 from orb.spec import AppSpec, ServiceSpec, TaskSpec
 
 
@@ -18,12 +18,20 @@ def risks_of_undo(state: State, now: Release, back: AppSpec) -> Iterator[str]:
     """A sentence for each running database that *back* moves, or changes more than *now* has."""
     last = None if now.automatic else state.releases[now.app].get(now.number - 1)
     gets, had = by_name(back), by_name((last or now).spec)
+    has = by_name(now.spec)
+    returning = [
+        one
+        for one in back.services
+        if one.name not in has and is_database_image(one.task.container.image)
+    ]
     for one in now.spec.services:
         if is_off(one) or not database_files(state, now.app, one):
             continue
         then, before = gets.get(one.name), had.get(one.name)
         if then is not None and _moves(one.task, then.task):
             yield f"{one.name} returns to its former storage, which may lack its newer writes."
+        elif then is None and returning and all(_moves(one.task, x.task) for x in returning):
+            yield f"{one.name} stops, and {returning[0].name} returns with other storage."
         elif _stops(then) and not _stops(before):
             yield f"{one.name} stops: the earlier release did not run it."
         elif then and not any(has_same_image(then.task, x.task) for x in (one, before or one)):
@@ -40,4 +48,10 @@ def _stops(version: ServiceSpec | None) -> bool:
 def _moves(now: TaskSpec, then: TaskSpec) -> bool:
     """Also between a declared volume and that of the image."""
     is_other = exchanged_storage(now, then) or replaced_volumes(now, then)
-    return bool(is_other) or bool(database_mounts(now)) != bool(database_mounts(then))
+    return bool(is_other) or _places(now) != _places(then)
+
+
+def _places(task: TaskSpec) -> set[tuple[str, str]]:
+    """Where in its declared volumes and folders a database has its files."""
+    pgdata = task.container.environment.get("PGDATA", "")
+    return {(one.subpath, pgdata) for one in database_mounts(task)}

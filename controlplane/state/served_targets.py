@@ -42,13 +42,14 @@ def after_failure(state: State, now: Release, name: str) -> Release | None:
 
 def before_scaling(state: State, now: Release, name: str) -> Release | None:
     """The target if the service has served in an unfinished release, and was only scaled up since.
-    Its added replicas say nothing about the versions of that release."""
+    Its added replicas say nothing about the versions of that release. The scaling of others may
+    have failed in between."""
     kept, found, number = state.releases[now.app], None, now.number - 1
-    while not now.automatic and (one := kept.get(number)):
-        is_replaced = one.status is ReleaseStatus.SUPERSEDED
-        if not is_replaced or not counts.same_but_counts(one.spec, now.spec):
+    while (one := kept.get(number)) and counts.same_but_counts(one.spec, now.spec):
+        if one.status is ReleaseStatus.DONE:
             break
-        if name in one.served and counts.changes(one.spec, now.spec).get(name, 0) > 0:
+        has_served = one.status is ReleaseStatus.SUPERSEDED and name in one.served
+        if has_served and counts.changes(one.spec, now.spec).get(name, 0) > 0:
             found = one
         number -= 1
     return found

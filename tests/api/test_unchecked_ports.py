@@ -8,8 +8,6 @@ from controlplane.api.changes import Changes
 from orb.clock import SystemClock
 from orb.errors import Conflict
 from orb.spec import Ingress, Port, ServiceSpec
-from orb.v1 import control_pb2 as pb
-from orb.v1 import types_pb2
 from tests.api.test_majorities import Server
 from tests.api.test_replaced_data import request, said
 from tests.factories import a_service_spec
@@ -115,15 +113,3 @@ async def test_what_takes_the_check_of_readiness_from_the_site_gets_a_warning(ol
         "a health check. Put that port first, or add a `healthcheck`"
     )
     assert await said(await running(old), new) == [warning]
-
-
-async def test_an_undo_warns_as_its_plan_does() -> None:
-    server = await running(web(0))
-    await said(server, web(0, (9090,)))
-    server.toy.run(60, step_ms=2_000)
-    undo = pb.UndoRequest(app=types_pb2.AppKey(environment="default", app="shop"))
-    reply = await Changes(server, server, SystemClock()).undo(undo, "ann", "")
-    assert reply.changes[-1] == (
-        "warning: requests for shop.test/ go to port 8000 of web instead of 9090, because that is "
-        "its first one. `port` in the ingress chooses it"
-    )

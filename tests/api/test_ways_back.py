@@ -34,6 +34,7 @@ OLD = {"name": "db", "image": "postgres:16", "replicas": 1, "mounts": (DATA,)}
 NEW = OLD | {"image": "postgres:17"}
 IMAGE = "db gets the image of an earlier release. The present one may have converted the data."
 STORAGE = "db returns to its former storage, which may lack its newer writes."
+REPLACED = "db stops, and pg returns with other storage."
 OTHER = (replace(a_volume("other"), target=DATA.target),)
 
 
@@ -77,9 +78,19 @@ async def test_the_plan_names_a_database_that_an_earlier_release_has_upgraded(
         ({"mounts": OTHER, "replicas": 0}, [STORAGE], [STORAGE]),
         ({"mounts": ()}, [STORAGE], [STORAGE]),
         ({"image": "postgis/postgis:16"}, [], [IMAGE]),
-        ({"name": "pg", "mounts": OTHER}, [], ["db stops: the earlier release did not run it."]),
+        ({"mounts": (replace(DATA, subpath="a"),)}, [STORAGE], [STORAGE]),
+        ({"name": "pg", "mounts": OTHER}, [REPLACED], [REPLACED]),
+        ({"name": "pg"}, [], ["db stops: the earlier release did not run it."]),
     ],
-    ids=["volume", "moved while stopped", "volume of the image", "repository", "renamed"],
+    ids=[
+        "volume",
+        "moved while stopped",
+        "volume of the image",
+        "repository",
+        "subpath",
+        "replaced",
+        "renamed",
+    ],
 )
 async def test_the_plan_names_other_changes_of_a_database(old, at_once, after_a_restart):
     found = [await risks(upgraded(*later, old=OLD | old, new=OLD)) for later in ((), (RESTART,))]

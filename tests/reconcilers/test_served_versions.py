@@ -325,3 +325,20 @@ def test_a_scaled_version_whose_former_replicas_fail_too_is_rolled_back():
     shop.toy.do(ScaleService(service=ServiceKey(*SHOP, "api"), replicas=5))
     shop.toy.run(400, 2_000)
     assert (shop.running(), shop.toy.release()[1]) == (FIRST, S.DONE)
+
+
+def test_two_services_whose_added_replicas_fail_keep_their_versions():
+    shop, api = beside_a_canary(), ServiceKey(*SHOP, "api")
+    had = shop.toy.state.services[api].spec.replicas
+    shop.toy.behaviour = lambda task: (
+        failed(task) if task.replica.service != "web" and task.replica.number > had else None
+    )
+    shop.toy.do(ScaleService(service=api, replicas=had + 1, others={"worker": had + 1}))
+    shop.toy.run(300, 2_000)
+    assert (shop.running(), shop.toy.release()[1]) == (BEFORE, S.ROLLING)
+
+
+def test_a_version_that_is_scaled_before_it_has_served_is_rolled_back_at_once():
+    shop = Shop().apply(web="app:v2", api="bad", seconds=1)
+    shop.do(ScaleService(service=ServiceKey(*SHOP, "api"), replicas=5))
+    assert (shop.running(), shop.toy.release()[:2]) == (FIRST, (5, S.DONE))

@@ -6,13 +6,14 @@ import pytest
 
 from controlplane.api.look import Filter
 from controlplane.api.status import status
+from controlplane.state.commands import ApplyApp
 from orb.lifecycle import ReleaseStatus, TaskState
 from orb.resources import Resources
-from orb.spec import Condition, Dependency, RestartCondition, RestartPolicy
+from orb.spec import Condition, Dependency, Placement, RestartCondition, RestartPolicy
 from orb.traffic import RolloutSpec
 from orb.work import Report
 from tests.api.looks import a_look
-from tests.factories import a_service_spec
+from tests.factories import a_service_spec, a_volume, an_app_spec
 from tests.reconcilers.settling import failed, scaled
 from tests.reconcilers.test_indirect_dependencies import member
 from tests.reconcilers.test_joiners import Real
@@ -159,3 +160,15 @@ def test_the_wait_uses_up_no_deadline(hasty):
     toy.starts_s, toy.began = 40, toy.now
     assert toy.starts(*services, seconds=140) == {"db": 0, "web": 3, "proxy": 3}
     assert toy.release() == (3, ReleaseStatus.DONE, "")
+
+
+def test_it_does_not_wait_if_only_a_node_without_its_data_has_spare_room():
+    web = reserving(a_service_spec(replicas=1, mounts=(a_volume(),), depends_on=HEALTHY), 40)
+    toy = Stopped(web, DB)
+    (home,) = (one.home for one in toy.state.replicas.values() if one.key.service == "web")
+    here = Placement(constraints=(f"node.hostname == {home}",))
+    other = reserving(a_service_spec("other", replicas=1, placement=here), 20)
+    toy.do(ApplyApp(environment="default", spec=replace(an_app_spec(other), name="blog")))
+    toy.run(10, 2_000)
+    toy.began = toy.now
+    assert toy.starts(web, reserving(DB, 10), seconds=10) == {"db": 0, "web": 0}
