@@ -4,7 +4,7 @@ suggests.
 An engine can change none of them: a service gets another one, or the former one as it is.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterator
 from contextlib import suppress
 from dataclasses import replace
 from ipaddress import IPv4Network, IPv6Network, ip_network
@@ -12,6 +12,7 @@ from typing import Final
 
 from controlplane.state import new_folders, outside_data, route_warnings
 from controlplane.state.tables import Release, State
+from orb.bridge_options import BRIDGE_NAME
 from orb.container import NetworkSpec
 from orb.data_folders import runs_database
 from orb.spec import AppSpec, VolumeSpec
@@ -40,10 +41,11 @@ def told(state: State, release: Release, earlier: AppSpec | None) -> Iterator[st
     for name, network in _networks(spec).items():
         if effect := _of_network(networks.get(name, network), network):
             yield f"warning: the network {name} {effect}"
-        if not release.restores and (subnet := _held_subnet(networks.values(), network)):
+        if not release.restores and (held := _held(networks.values(), network)):
             yield (
                 f"warning: the network {name} cannot be created on nodes where the former one has "
-                f"{subnet}, so the release may fail. Use another subnet, or delete the app first"
+                f"{held[0]}, so the release may fail. Use another {held[1]}, or delete the app "
+                "first"
             )
 
 
@@ -101,14 +103,19 @@ def _of_network(old: NetworkSpec, new: NetworkSpec) -> str:
     return f"may keep its former settings: {why}. Change its `name` too, in all apps that use it"
 
 
-def _held_subnet(former: Iterable[NetworkSpec], new: NetworkSpec) -> Subnet | None:
-    """A subnet of a *former* network that overlaps one of *new*, unless *new* is one of them."""
+def _held(former: Collection[NetworkSpec], new: NetworkSpec) -> tuple[str, str] | None:
+    """A subnet or bridge of a *former* network that *new* needs, unless *new* is one of them; with
+    the word for it."""
     held: list[Subnet] = []
     for old in former:
         if old == new or (new.outside and old.outside == new.outside):
             return None
         held += _subnets(old)
-    return next((one for one in held if any(map(one.overlaps, _subnets(new)))), None)
+    if subnet := next((one for one in held if any(map(one.overlaps, _subnets(new)))), None):
+        return str(subnet), "subnet"
+    bridge = new.driver_opts.get(BRIDGE_NAME)
+    is_held = bridge and any(old.driver_opts.get(BRIDGE_NAME) == bridge for old in former)
+    return (f"the bridge {bridge}", "bridge name") if is_held else None
 
 
 def _subnets(network: NetworkSpec) -> Iterator[Subnet]:

@@ -1,5 +1,6 @@
 """Networks of an engine that several nodes share."""
 
+import asyncio
 import json
 import re
 from collections.abc import Callable
@@ -15,6 +16,7 @@ from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.network_names import fingerprint
 from agent.runtime.containers.networks import Networks
 from agent.runtime.firewall import Firewall
+from orb.bridge_options import BRIDGE_NAME
 from orb.container import Ipam, IpamPool, Networking, NetworkSpec
 from orb.spec import ContainerSpec, TaskSpec
 from tests.agent.builders import an_assignment
@@ -44,6 +46,34 @@ def test_a_network_that_another_node_makes_is_waited_for() -> None:
     networks = Networks(Busy(), Owner("cluster", "n1"))
 
     assert run(networks.have("default", "shop", NetworkSpec(name="default"))) == "9f"
+
+
+class Held(Busy):
+    """Another network has the bridge for good."""
+
+    async def read(self, _: Callable[..., Any], *__: Any, **___: Any) -> Any:
+        return []
+
+
+@pytest.mark.parametrize(
+    ("options", "waits"), [({BRIDGE_NAME: "br0"}, [True, False, True]), ({}, [True, True, True])]
+)
+def test_a_task_waits_only_a_minute_for_a_bridge_that_its_manifest_names(options, waits) -> None:
+    networks, spec = (
+        Networks(Held(), Owner("cluster", "n1")),
+        NetworkSpec(name="back", driver_opts=options),
+    )
+
+    async def attempts() -> list[bool]:
+        found = []
+        for pause_s in (0, 60, 300):
+            await asyncio.sleep(pause_s)
+            with pytest.raises(RuntimeFailure) as refused:
+                await networks.have("default", "shop", spec)
+            found.append(refused.value.temporary)
+        return found
+
+    assert run(attempts()) == waits
 
 
 class Shared(Engine):

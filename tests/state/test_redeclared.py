@@ -43,6 +43,8 @@ OWN, WIDER, ELSEWHERE, SIX = (
     {"ipam": Ipam(pools=(IpamPool(subnet=subnet),))}
     for subnet in ("10.7.0.0/24", "10.7.0.0/16", "10.8.0.0/24", "fd00::/64")
 )
+BRIDGE = {"driver_opts": {"com.docker.network.bridge.name": "br0"}}
+BRIDGE_HELD = HELD.replace("10.7.0.0/24", "the bridge br0").replace("subnet", "bridge name")
 NAMED, DISK = {"outside_name": "common"}, {"driver_opts": {"device": "/dev/sdb"}}
 
 Settings = dict[str, Any]
@@ -95,6 +97,8 @@ def test_a_changed_volume(old: Settings, new: Settings, expected: list[str]) -> 
         (OWN, OWN, []),
         (OWN, ELSEWHERE, []),
         (OWN, SIX, []),
+        (BRIDGE, BRIDGE | {"internal": True}, [BRIDGE_HELD]),
+        (BRIDGE, BRIDGE, []),
     ],
 )
 def test_a_changed_network(old: Settings, new: Settings, expected: list[str]) -> None:

@@ -39,6 +39,7 @@ from agent.runtime.containers.network_names import (
 from agent.runtime.containers.network_settings import settings_of
 from agent.runtime.containers.segments import PARTS_MAX, drop_ways, is_full, may_grow, open_ways
 from agent.runtime.containers.subnets import Subnets, ipam_body, room_of, sparing
+from agent.runtime.containers.taken_bridges import SAME_BRIDGE, TakenBridges
 from agent.runtime.containers.way_out import way_out, with_ipv6
 from agent.runtime.firewall import FORWARDING, Firewall, precedes_engine
 from agent.runtime.names import Resolving, no_resolver
@@ -58,7 +59,6 @@ LOOKS_MAX: Final = 100
 """A busy engine takes a while to list a network that it refuses to create again."""
 SWEEP_SECONDS: Final = 30.0
 """The interval between clean-ups."""
-_SAME_BRIDGE: Final = "same bridge name"
 _THERE_ALREADY: Final = ("already exists in network", "already attached")
 
 
@@ -83,7 +83,7 @@ class Networks:
         self._owner = owner
         self._known = ClusterNetworks(engine, owner.cluster)
         self._firewall = firewall
-        self._subnets = Subnets(engine, ranges, blocks)
+        self._subnets, self._bridges = Subnets(engine, ranges, blocks), TakenBridges()
         self.zones.look = self._look
         self._backend = ""
         self._changing = asyncio.Lock()
@@ -240,8 +240,7 @@ class Networks:
         if self._firewall and self._is_closed_by_firewall(spec):
             interface = spec.driver_opts.get(BRIDGE_NAME, bridge(name))
             await self._firewall.have_forwarding(*wall(interface))
-        found = await self._known.id_of(name, ours=not spec.outside)
-        if found:
+        if found := await self._known.id_of(name, ours=not spec.outside):
             return found
         if spec.external:
             remedy = f"`docker network create {name}` makes it there"
@@ -256,14 +255,14 @@ class Networks:
         except RuntimeFailure as failure:
             if found := await self._created_by_another_node(name, failure):
                 return found
-            may_pass = failure.temporary or _SAME_BRIDGE in str(failure)
-            why = str(failure) if may_pass else await self._subnets.why_refused(failure, spec)
-            raise RuntimeFailure(why, temporary=may_pass) from failure
+            if SAME_BRIDGE in str(failure):
+                raise self._bridges.refusal(name, spec, failure) from failure
+            raise await self._subnets.refusal(failure, spec) from failure
 
     async def _created_by_another_node(self, name: str, failure: RuntimeFailure) -> str | None:
         """Find a network that another node has created at the same moment, once the engine lists
         it."""
-        for _ in range(LOOKS_MAX if _SAME_BRIDGE in str(failure) else 1):
+        for _ in range(LOOKS_MAX if SAME_BRIDGE in str(failure) else 1):
             if found := await self._known.id_of(name, ours=True):
                 return found
             await asyncio.sleep(LOOK_SECONDS)

@@ -86,12 +86,14 @@ class Subnets:
             }
             return made
 
-    async def why_refused(self, failure: RuntimeFailure, spec: NetworkSpec) -> str:
-        """The message of a failure to create a network, with the network that is in its way."""
-        with contextlib.suppress(RuntimeFailure):
-            api = await self._engine.connect()
-            return explained(failure, spec, await self._engine.read(api.networks))
-        return str(failure)
+    async def refusal(self, failure: RuntimeFailure, spec: NetworkSpec) -> RuntimeFailure:
+        """A failure to create a network, with the network that is in its way."""
+        why = str(failure)
+        if not failure.temporary:
+            with contextlib.suppress(RuntimeFailure):
+                api = await self._engine.connect()
+                why = explained(failure, spec, await self._engine.read(api.networks))
+        return RuntimeFailure(why, temporary=failure.temporary)
 
     def in_blocks(self, network: Mapping[str, Any]) -> list[str]:
         """The subnets of a listed network that are in blocks."""
@@ -216,8 +218,9 @@ def sparing(pool: IpamPool, reserved: Sequence[str]) -> IpamPool:
     if not taken:
         return pool
     subnet = ip_network(pool.subnet or text, strict=False)
-    gateway = pool.gateway or _first(subnet, taken)
-    kept = {subnet.network_address, subnet.broadcast_address}
+    others = {ip_address(one) for one in pool.aux_addresses.values()}
+    gateway = pool.gateway or _first(subnet, {*map(ip_address, reserved), *others})
+    kept = {subnet.network_address, subnet.broadcast_address, *others}
     kept |= {ip_address(gateway)} if gateway else set()
     is_large = whole.version == 6 and whole.prefixlen < IPV6_RANGE
     free = (_first_free(whole, taken) if is_large else None) or _largest_free(whole, taken, kept)

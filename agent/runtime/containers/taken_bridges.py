@@ -1,0 +1,41 @@
+"""Decides how long a task waits while another network has the bridge of its own.
+
+A changed network is a new one. If the manifest names its bridge, it cannot be created until the
+former one is gone, and a task that is replaced start-first keeps that for ever.
+"""
+
+import asyncio
+from typing import Final
+
+from agent.runtime.base import RuntimeFailure
+from orb.bridge_options import BRIDGE_NAME
+from orb.container import NetworkSpec
+
+SAME_BRIDGE: Final = "same bridge name"
+"""The engine's words for this."""
+WAITS_S: Final = 60.0
+"""Time for the old tasks to stop. Afterwards the task fails, so that its release is rolled back."""
+FORGETS_S: Final = 300.0
+"""A network that was not refused for this long gets that time again."""
+
+
+class TakenBridges:
+    """Remembers since when networks are refused."""
+
+    def __init__(self) -> None:
+        self._refused: dict[str, tuple[float, float]] = {}
+        """The first and the last time, by name."""
+
+    def refusal(self, name: str, spec: NetworkSpec, failure: RuntimeFailure) -> RuntimeFailure:
+        """The failure of a task whose network the engine has refused for this reason."""
+        bridge, now = spec.driver_opts.get(BRIDGE_NAME), asyncio.get_running_loop().time()
+        if not bridge:  # another node that shares the engine is creating it
+            return RuntimeFailure(str(failure), temporary=True)
+        self._refused = {one: at for one, at in self._refused.items() if now - at[1] < FORGETS_S}
+        first, _ = self._refused.get(name, (now, now))
+        self._refused[name] = first, now
+        return RuntimeFailure(
+            f"the network {spec.name} needs the bridge {bridge}, which another network of this "
+            "node has: to change its settings, rename the bridge too, or run `orbctl down` first",
+            temporary=now - first < WAITS_S,
+        )
