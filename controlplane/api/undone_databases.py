@@ -5,12 +5,13 @@ expects. The newest data is also at risk if the current release itself has moved
 """
 
 from collections.abc import Iterator
+from pathlib import PurePosixPath
 
 from controlplane.state.diffs import by_name
 from controlplane.state.former_revisions import is_off
 from controlplane.state.tables import Release, State
 from controlplane.state.upgraded_databases import database_files, has_same_image, replaced_volumes
-from orb.data_folders import database_mounts, exchanged_storage, is_database_image
+from orb.data_folders import database_mounts, exchanged_storage
 from orb.spec import AppSpec, ServiceSpec, TaskSpec
 
 
@@ -19,11 +20,7 @@ def risks_of_undo(state: State, now: Release, back: AppSpec) -> Iterator[str]:
     last = None if now.automatic else state.releases[now.app].get(now.number - 1)
     gets, had = by_name(back), by_name((last or now).spec)
     has = by_name(now.spec)
-    returning = [
-        one
-        for one in back.services
-        if one.name not in has and is_database_image(one.task.container.image)
-    ]
+    returning = [one for one in back.services if one.name not in has and database_mounts(one.task)]
     for one in now.spec.services:
         if is_off(one) or not database_files(state, now.app, one):
             continue
@@ -51,7 +48,12 @@ def _moves(now: TaskSpec, then: TaskSpec) -> bool:
     return bool(is_other) or _places(now) != _places(then)
 
 
-def _places(task: TaskSpec) -> set[tuple[str, str]]:
+def _places(task: TaskSpec) -> set[PurePosixPath]:
     """Where in its declared volumes and folders a database has its files."""
-    pgdata = task.container.environment.get("PGDATA", "")
-    return {(one.subpath, pgdata) for one in database_mounts(task)}
+    pgdata = PurePosixPath(task.container.environment.get("PGDATA", ""))
+    return {
+        PurePosixPath(
+            one.subpath, pgdata.relative_to(one.target) if pgdata.is_relative_to(one.target) else ""
+        )
+        for one in database_mounts(task)
+    }

@@ -44,15 +44,15 @@ def before_scaling(state: State, now: Release, name: str) -> Release | None:
     """The target if the service has served in an unfinished release, and was only scaled up since.
     Its added replicas say nothing about the versions of that release. The scaling of others may
     have failed in between."""
-    kept, found, number = state.releases[now.app], None, now.number - 1
+    kept, number = state.releases[now.app], now.number - 1
     while (one := kept.get(number)) and counts.same_but_counts(one.spec, now.spec):
         if one.status is ReleaseStatus.DONE:
             break
         has_served = one.status is ReleaseStatus.SUPERSEDED and name in one.served
         if has_served and counts.changes(one.spec, now.spec).get(name, 0) > 0:
-            found = one
+            return one
         number -= 1
-    return found
+    return None
 
 
 def of_undo(state: State, now: Release, others: Iterable[Release], name: str) -> Release | None:

@@ -58,7 +58,7 @@ class Held(Busy):
 @pytest.mark.parametrize(
     ("options", "waits"), [({BRIDGE_NAME: "br0"}, [True, False, True]), ({}, [True, True, True])]
 )
-def test_a_task_waits_only_a_minute_for_a_bridge_that_its_manifest_names(options, waits) -> None:
+def test_a_task_waits_only_a_while_for_a_bridge_that_its_manifest_names(options, waits) -> None:
     networks, spec = (
         Networks(Held(), Owner("cluster", "n1")),
         NetworkSpec(name="back", driver_opts=options),
@@ -66,7 +66,7 @@ def test_a_task_waits_only_a_minute_for_a_bridge_that_its_manifest_names(options
 
     async def attempts() -> list[bool]:
         found = []
-        for pause_s in (0, 60, 300):
+        for pause_s in (0, 150, 300):
             await asyncio.sleep(pause_s)
             with pytest.raises(RuntimeFailure) as refused:
                 await networks.have("default", "shop", spec)

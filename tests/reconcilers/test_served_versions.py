@@ -342,3 +342,11 @@ def test_a_version_that_is_scaled_before_it_has_served_is_rolled_back_at_once():
     shop = Shop().apply(web="app:v2", api="bad", seconds=1)
     shop.do(ScaleService(service=ServiceKey(*SHOP, "api"), replicas=5))
     assert (shop.running(), shop.toy.release()[:2]) == (FIRST, (5, S.DONE))
+
+
+def test_a_failed_scaling_keeps_an_earlier_one_that_has_worked():
+    shop, api = beside_a_canary(), ServiceKey(*SHOP, "api")
+    shop.toy.behaviour = lambda task: failed(task) if task.replica.number > 6 else None
+    for number in (6, 8):
+        shop.do(ScaleService(service=api, replicas=number))
+    assert (shop.running(), shop.toy.state.services[api].spec.replicas) == (BEFORE, 6)

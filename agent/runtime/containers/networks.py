@@ -39,7 +39,11 @@ from agent.runtime.containers.network_names import (
 from agent.runtime.containers.network_settings import settings_of
 from agent.runtime.containers.segments import PARTS_MAX, drop_ways, is_full, may_grow, open_ways
 from agent.runtime.containers.subnets import Subnets, ipam_body, room_of, sparing
-from agent.runtime.containers.taken_bridges import SAME_BRIDGE, TakenBridges
+from agent.runtime.containers.taken_bridges import (
+    SAME_BRIDGE,
+    TakenBridges,
+    created_by_another_node,
+)
 from agent.runtime.containers.way_out import way_out, with_ipv6
 from agent.runtime.firewall import FORWARDING, Firewall, precedes_engine
 from agent.runtime.names import Resolving, no_resolver
@@ -54,9 +58,6 @@ from orb.work import Assignment
 
 log = Logger("networks")
 
-LOOK_SECONDS: Final = 0.1
-LOOKS_MAX: Final = 100
-"""A busy engine takes a while to list a network that it refuses to create again."""
 SWEEP_SECONDS: Final = 30.0
 """The interval between clean-ups."""
 _THERE_ALREADY: Final = ("already exists in network", "already attached")
@@ -253,20 +254,11 @@ class Networks:
             # The engine also reports this if it has no addresses left.
             raise RuntimeFailure(f"cannot make the network {name}: {error.explanation}") from error
         except RuntimeFailure as failure:
-            if found := await self._created_by_another_node(name, failure):
+            if found := await created_by_another_node(self._known, name, spec, failure):
                 return found
             if SAME_BRIDGE in str(failure):
                 raise self._bridges.refusal(name, spec, failure) from failure
             raise await self._subnets.refusal(failure, spec) from failure
-
-    async def _created_by_another_node(self, name: str, failure: RuntimeFailure) -> str | None:
-        """Find a network that another node has created at the same moment, once the engine lists
-        it."""
-        for _ in range(LOOKS_MAX if SAME_BRIDGE in str(failure) else 1):
-            if found := await self._known.id_of(name, ours=True):
-                return found
-            await asyncio.sleep(LOOK_SECONDS)
-        return None
 
     def _is_routed(self, spec: NetworkSpec) -> bool:
         """Whether containers on such a network reach their node, and with it all services."""

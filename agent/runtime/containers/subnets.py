@@ -218,7 +218,7 @@ def sparing(pool: IpamPool, reserved: Sequence[str]) -> IpamPool:
     if not taken:
         return pool
     subnet = ip_network(pool.subnet or text, strict=False)
-    others = {ip_address(one) for one in pool.aux_addresses.values()}
+    others = {ip_address(one) for one in pool.aux_addresses.values() if one}
     gateway = pool.gateway or _first(subnet, {*map(ip_address, reserved), *others})
     kept = {subnet.network_address, subnet.broadcast_address, *others}
     kept |= {ip_address(gateway)} if gateway else set()

@@ -8,15 +8,32 @@ import asyncio
 from typing import Final
 
 from agent.runtime.base import RuntimeFailure
+from agent.runtime.containers.cluster_networks import ClusterNetworks
 from orb.bridge_options import BRIDGE_NAME
 from orb.container import NetworkSpec
 
 SAME_BRIDGE: Final = "same bridge name"
 """The engine's words for this."""
-WAITS_S: Final = 60.0
+LOOK_SECONDS: Final = 0.1
+LOOKS_MAX: Final = 100
+"""A busy engine takes a while to list a network that it refuses to create again."""
+WAITS_S: Final = 150.0
 """Time for the old tasks to stop. Afterwards the task fails, so that its release is rolled back."""
 FORGETS_S: Final = 300.0
 """A network that was not refused for this long gets that time again."""
+
+
+async def created_by_another_node(
+    known: ClusterNetworks, name: str, spec: NetworkSpec, failure: RuntimeFailure
+) -> str | None:
+    """Find a network that another node has just created, once the engine lists it. A bridge that
+    the manifest names is rather that of a former network, whose removal must not wait."""
+    is_hidden = SAME_BRIDGE in str(failure) and BRIDGE_NAME not in spec.driver_opts
+    for _ in range(LOOKS_MAX if is_hidden else 1):
+        if found := await known.id_of(name, ours=True):
+            return found
+        await asyncio.sleep(LOOK_SECONDS)
+    return None
 
 
 class TakenBridges:
