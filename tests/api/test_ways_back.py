@@ -47,7 +47,10 @@ def upgraded(*later, old=OLD, new=NEW):
         a_grant("pass", b"", kind=FileKind.SECRET),
     )
     for version in (old, new):
-        db = a_service_spec(**version)
+        settings = {key: version[key] for key in version.keys() - {"environment"}}
+        db = a_service_spec(**settings)
+        container = replace(db.task.container, environment=version.get("environment", {}))
+        db = replace(db, task=replace(db.task, container=container))
         toy.do(ApplyApp(environment="default", spec=an_app_with_files(db, web, external=("pass",))))
         toy.run(60, 2_000)
     for command in later:
