@@ -94,11 +94,16 @@ async def _risks(
     """What the undo does to databases. Somebody who names services knows which ones change."""
     import asyncio
 
-    if not services:
-        with suppress(OrbError, TimeoutError):
-            async with asyncio.timeout(COMPARE_WITHIN_S):
-                check = partial(client.plan_undo, with_secrets=with_secrets, checks_only=True)
-                return (await check(current.environment, current.app, number)).risks
+    if services:
+        return ()
+    check = partial(client.plan_undo, with_secrets=with_secrets, checks_only=True)
+    try:
+        async with asyncio.timeout(COMPARE_WITHIN_S):
+            return (await check(current.environment, current.app, number)).risks
+    except TimeoutError:
+        note("warning: the servers did not say in time what this undo does to databases")
+    except OrbError:
+        pass  # the undo itself reports why it is impossible
     return ()
 
 

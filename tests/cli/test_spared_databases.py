@@ -84,3 +84,13 @@ def test_a_risk_for_a_database_is_said_first(orbctl, cluster, words, has_termina
     result = orbctl("undo", "shop", *words, "-d", given=Terminal(b"n\n") if has_terminal else None)
     is_told = "db stops." in result.stderr
     assert (result.exit_code, is_told, len(cluster.asked("Undo"))) == expected
+
+
+def test_an_undo_says_if_its_risks_are_unknown(orbctl, cluster, monkeypatch):
+    async def too_slow(*_, **__):
+        raise TimeoutError
+
+    monkeypatch.setattr("cli.client.Client.plan_undo", too_slow)
+    result = orbctl("undo", "shop", "2", "-d")
+    said = "warning: the servers did not say in time what this undo does to databases\n"
+    assert (result.exit_code, result.stderr, len(cluster.asked("Undo"))) == (0, said, 1)

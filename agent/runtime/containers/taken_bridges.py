@@ -1,4 +1,4 @@
-"""Decides how long a task waits while another network has the bridge of its own.
+"""Decides how long a task waits while another network has the bridge that its network needs.
 
 A changed network is a new one. If the manifest names its bridge, it cannot be created until the
 former one is gone, and a task that is replaced start-first keeps that for ever.
