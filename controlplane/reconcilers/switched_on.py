@@ -33,10 +33,7 @@ def needs_at_start(survey: Survey, service: Service) -> Iterator[Dependency]:
     at, state = since.get(service.key.service), survey.state
     if at is None or any(task.wanted or task.created_at >= at for task in _tasks(state, service)):
         return
-    keeps_room = survey.switched_on[app].keeps_room
-    if service.key not in keeps_room:
-        keeps_room[service.key] = _keeps_its_room(survey, service)
-    if not keeps_room[service.key]:
+    if not _keeps_its_room(survey, service):
         return
     for need in _past_finished_work(survey, service, since):
         other = state.services.get(ServiceKey(*app, need.service))
@@ -97,7 +94,7 @@ def _switched_on(survey: Survey, app: AppKey) -> SwitchedOn:
         most_ms = min(WAITS_MS_MAX, min(map(allowed_ms, services)) // 2)
         since = _started_again(survey, app, most_ms)
         lacking = (need for one in services if since for need in _lacking(state, one))
-        survey.switched_on[app] = SwitchedOn(since, sum(lacking, Resources()), {})
+        survey.switched_on[app] = SwitchedOn(since, sum(lacking, Resources()))
     return survey.switched_on[app]
 
 

@@ -27,8 +27,6 @@ class SwitchedOn(NamedTuple):
     since: Mapping[str, Millis]
     needs: Resources
     """What all replicas of the app reserve that have no node yet."""
-    keeps_room: dict[ServiceKey, bool]
-    """Caches which services may wait: finding that out can read all nodes."""
 
 
 @dataclass(frozen=True)
