@@ -6,7 +6,7 @@ from pathlib import Path
 from threading import Event
 
 from agent.runtime.base import RuntimeFailure, missing_path, without_room
-from agent.runtime.containers.host_config import EXPOSED_MAX, known_ports
+from agent.runtime.containers.exposed_ports import EXPOSED_MAX, known_ports
 from agent.task_reports import Lacks, fitting
 from controlplane.dispatcher.checks import checked_report
 from orb.ids import TaskId

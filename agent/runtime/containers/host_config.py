@@ -32,9 +32,6 @@ UNMASKED: Final = "systempaths=unconfined"
 log = Logger("docker")
 
 PORTS: Final = range(1, 65_536)
-EXPOSED_MAX: Final = 100
-"""Exposed ports of an image that are published on the node, TCP first. The engine needs 50 ms for
-each, and images of media servers expose thousands."""
 
 ENGINE_MAX: Final = 20
 """Ports of a container that the engine publishes: it needs 50 ms for each, and often a process."""
@@ -236,19 +233,6 @@ def _set_values(values: Mapping[str, object]) -> dict[str, object]:
 def port_key(port: Port) -> str:
     """The port in the engine's notation."""
     return f"{port.target}/{'udp' if port.protocol is Protocol.UDP else 'tcp'}"
-
-
-def known_ports(ports: Sequence[Port], exposed: Sequence[str]) -> tuple[Port, ...]:
-    """The ports that the service names, and those that its image exposes (`80/tcp`)."""
-    named = {port_key(port) for port in ports}
-    more = []
-    for key in exposed:
-        number, _, protocol = key.partition("/")
-        if key not in named and number.isdigit() and protocol in {"tcp", "udp"}:
-            kind = Protocol.UDP if protocol == "udp" else Protocol.TCP
-            more.append(Port(target=int(number), protocol=kind))
-    more.sort(key=lambda port: (port.protocol, port.target))
-    return (*ports, *more[:EXPOSED_MAX])
 
 
 def bindings(ports: Sequence[Port], address: str) -> dict[str, list[Mapping[str, str]]]:

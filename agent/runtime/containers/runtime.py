@@ -21,6 +21,7 @@ from agent.runtime.containers.differing_networks import remark_on_networks, trou
 from agent.runtime.containers.engine import Engine
 from agent.runtime.containers.engine_dns import inherited_dns
 from agent.runtime.containers.events import Events
+from agent.runtime.containers.exposed_ports import with_exposed
 from agent.runtime.containers.firewall_rules import Rules
 from agent.runtime.containers.former_networks import FormerNetworks
 from agent.runtime.containers.health import Checks, check_runs, listens, of_engine
@@ -29,7 +30,6 @@ from agent.runtime.containers.hooks import after_start, check_ended
 from agent.runtime.containers.host_config import (
     at_all_addresses,
     by_engine,
-    known_ports,
     remark_on_ipv6,
 )
 from agent.runtime.containers.images import Images
@@ -38,6 +38,7 @@ from agent.runtime.containers.left_containers import has_started, is_unfinished
 from agent.runtime.containers.logs import files_of, lines_of
 from agent.runtime.containers.lost_networks import with_losses
 from agent.runtime.containers.missed_ends import MissedEnds
+from agent.runtime.containers.missing_plugins import MissingPlugins
 from agent.runtime.containers.mounts import check_paths, may_need_server, only_found, with_files
 from agent.runtime.containers.networks import Networks
 from agent.runtime.containers.new_volumes import NewVolumes
@@ -111,6 +112,7 @@ class DockerRuntime:
         self._postgres, self._conflicts = PostgresFolders(self._engine), PostgresConflicts()
         self._containers = TaskContainers(self._engine, owner, self._images, book)
         self._removals = Removals(self._engine, self._containers)
+        self._plugins = MissingPlugins(self._containers)
         self.callers = Callers(self._engine, owner, self._images, has.blocks.zones, resolving)
         self._inspections, self._former = Inspections(), FormerNetworks(resolving, places)
         self._routes = DefaultRoutes(self._engine, owner.cluster, resolving, has.blocks.zones)
@@ -148,7 +150,8 @@ class DockerRuntime:
 
     async def start(self, assignment: Assignment) -> Running:
         """Create and start the container, or take over the existing one."""
-        return await past_taken_ports(self._start, assignment)
+        async with self._plugins.awaited(assignment):
+            return await past_taken_ports(self._start, assignment)
 
     async def _start(self, assignment: Assignment, adjust: Adjust) -> Running:
         api = await self._engine.connect()
@@ -161,7 +164,8 @@ class DockerRuntime:
             return check_ended(await self._inspect(found["Id"], assignment.task), assignment)
         await self._removals.refuse_unfinished(found, assignment.task)
         written = assignment.spec.container
-        assignment = await self._with_ports(as_made(self._owner, assignment))
+        assignment = as_made(self._owner, assignment)
+        assignment = with_exposed(assignment, await self._images.exposed(assignment.spec.container))
         await remap_owners(self._engine, assignment, self._places)
         resolver = self._resolving()
         by_node = resolver is not None and bool(assignment.spec.ports)  # its DNS knows the name
@@ -325,12 +329,6 @@ class DockerRuntime:
         await self._containers.close()
         await self._images.close()
         await self._engine.close()
-
-    async def _with_ports(self, assignment: Assignment) -> Assignment:
-        """The task with the ports that its image exposes."""
-        exposed = await self._images.exposed(assignment.spec.container)
-        ports = known_ports(assignment.spec.ports, exposed)
-        return replace(assignment, spec=replace(assignment.spec, ports=ports))
 
     async def _create(
         self, assignment: Assignment, networks: tuple[Attachment, ...], adjust: Adjust

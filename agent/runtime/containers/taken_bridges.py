@@ -9,6 +9,7 @@ from typing import Final
 
 from agent.runtime.base import RuntimeFailure
 from agent.runtime.containers.cluster_networks import ClusterNetworks
+from agent.runtime.containers.refusals import Refusals
 from orb.bridge_options import BRIDGE_NAME
 from orb.container import NetworkSpec
 
@@ -19,8 +20,6 @@ LOOKS_MAX: Final = 100
 """A busy engine takes a while to list a network that it refuses to create again."""
 WAITS_S: Final = 150.0
 """Time for the old tasks to stop. Afterwards the task fails, so that its release is rolled back."""
-FORGETS_S: Final = 300.0
-"""A network that was not refused for this long gets that time again."""
 
 
 async def created_by_another_node(
@@ -40,19 +39,15 @@ class TakenBridges:
     """Remembers since when networks are refused."""
 
     def __init__(self) -> None:
-        self._refused: dict[str, tuple[float, float]] = {}
-        """The first and the last time, by name."""
+        self._refusals = Refusals()
 
     def refusal(self, name: str, spec: NetworkSpec, failure: RuntimeFailure) -> RuntimeFailure:
         """The failure of a task whose network the engine has refused for this reason."""
-        bridge, now = spec.driver_opts.get(BRIDGE_NAME), asyncio.get_running_loop().time()
+        bridge = spec.driver_opts.get(BRIDGE_NAME)
         if not bridge:  # another node that shares the engine is creating it
             return RuntimeFailure(str(failure), temporary=True)
-        self._refused = {one: at for one, at in self._refused.items() if now - at[1] < FORGETS_S}
-        first, _ = self._refused.get(name, (now, now))
-        self._refused[name] = first, now
         return RuntimeFailure(
             f"the network {spec.name} needs the bridge {bridge}, which another network of this "
             "node has: to change its settings, rename the bridge too, or run `orbctl down` first",
-            temporary=now - first < WAITS_S,
+            temporary=self._refusals.note(name) < WAITS_S,
         )
