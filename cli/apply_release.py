@@ -24,7 +24,7 @@ from cli.other_checkouts import check_checkout
 from cli.queries import AppliedRelease, Query, Unreachable
 from cli.release_queue import wait_for_others
 from cli.screen import note
-from cli.second_writers import refuse_beside_unselected, refuse_second_writers
+from cli.second_writers import ended_writers, refuse_beside_unselected, refuse_second_writers
 from cli.side_effects import what_resumes
 from orb.combined_specs import missing
 from orb.equivalent_specs import with_old_devices
@@ -122,7 +122,7 @@ def with_other_services(
         spec = with_old_devices(with_known_names(spec, seen.spec, loaded.given.attached), seen.spec)
     spec = _with_others(seen, spec, loaded, keep=keep or only)
     if seen.spec is not None and not share:
-        ended = finished_services(seen.spec, seen.services)
+        ended = ended_writers(seen.spec, seen.services)
         refuse_beside_unselected(spec, seen.spec, loaded, ended)
         if keep or only:
             refuse_second_writers(spec, seen.spec, loaded, ended, keep=keep)

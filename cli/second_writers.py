@@ -5,8 +5,10 @@ from typing import TYPE_CHECKING
 
 import click
 
+from cli.kept_services import finished_services
 from cli.screen import note
 from orb.combined_specs import missing
+from orb.data_folders import database_mounts
 from orb.errors import InvalidInput
 from orb.second_writers import (
     SecondWriter,
@@ -18,8 +20,9 @@ from orb.second_writers import (
 from orb.spec import AppSpec
 
 if TYPE_CHECKING:
-    from collections.abc import Collection
+    from collections.abc import Collection, Sequence
 
+    from orb.cluster import ServiceView
     from orb.manifest import Loaded
 
 share_data_option = click.option(
@@ -27,6 +30,14 @@ share_data_option = click.option(
     is_flag=True,
     help="Let a service write to the data of one that stays although the manifest lacks it.",
 )
+
+
+def ended_writers(now: AppSpec, views: Sequence[ServiceView]) -> set[str]:
+    """The services that write no more. A database with `restart: "no"` counts only if it has
+    completed: it may be restarting, and after a crash Orb advises to restart it."""
+    completed = {view.name for view in views if view.completed}
+    databases = {one.name for one in now.services if database_mounts(one.task) and not one.is_job}
+    return {*finished_services(now, views)} - (databases - completed)
 
 
 def refuse_second_writers(
@@ -39,7 +50,7 @@ def refuse_second_writers(
     declared = _with_replicas(whole.app)
     idle = {one.name for one in missing(whole.app.services, declared.services)}
     turns = second_writers(spec, _with_replicas(now), declared)
-    takes_turn = [one for one in turns if one.staying.name in idle]
+    takes_turn = [one for one in turns if one.staying.name in idle or _is_same_database(one)]
     for found in (*second_writers(spec, now, whole.app), *takes_turn):
         new, old, data = found
         if old.name in whole.unselected or old.name in ended:
@@ -63,9 +74,13 @@ def refuse_beside_unselected(
     for found in second_writers(spec, _with_replicas(now), whole.app):
         old = found.staying.name
         stays = old in whole.unselected and old not in ended
-        if stays and are_databases(found) and is_likely_renamed(found):
+        if stays and _is_same_database(found):
             how = "remove it from the manifest" if found.staying.is_global else "scale it to 0"
             raise _refusal(found, f"no enabled profile selects {old}: {how} first")
+
+
+def _is_same_database(found: SecondWriter) -> bool:
+    return are_databases(found) and is_likely_renamed(found)
 
 
 def _refusal(found: SecondWriter, remedy: str) -> InvalidInput:

@@ -1,5 +1,6 @@
 """A renamed database must not start beside the old one, which `apply SERVICE` or --keep leaves."""
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -8,6 +9,7 @@ import yaml
 from cli.apply_arguments import selected
 from cli.apply_release import Seen, with_other_services
 from orb.errors import InvalidInput
+from tests.cli.fake_control import a_service_view
 from tests.cli.test_keeping import loaded
 
 Services = dict[str, dict[str, object]]
@@ -17,6 +19,9 @@ def writer(
     mount: str = "rows:/data", image: str = "postgres:15", **keys: object
 ) -> dict[str, object]:
     return {"image": image, "volumes": [mount], **keys}
+
+
+DATABASE = writer("rows:/var/lib/postgresql/data")
 
 
 def applied(
@@ -187,3 +192,27 @@ def test_a_global_database_without_its_profile_is_removed_and_not_scaled(tmp_pat
         "if they are meant to share it, add --share-data once"
     )
     assert applied(tmp_path, {"db": db}, {"pg": db}, keep=False) == ["pg"]
+
+
+def only_pg(folder, old, *views):
+    """The services after `apply pg`, whose manifest has no other one."""
+    texts = (
+        yaml.safe_dump({"name": "shop", "services": each, "volumes": {"rows": {}}})
+        for each in (old, {"pg": DATABASE})
+    )
+    before, whole = (loaded(folder, text) for text in texts)
+    after = selected(whole, ("pg",), with_needs=True)
+    spec = with_other_services(Seen(1, before.app, views), after.app, after, keep=False, only=True)
+    return sorted(one.name for one in spec.services)
+
+
+def test_a_database_at_0_replicas_does_not_return_beside_its_successor(tmp_path: Path) -> None:
+    with pytest.raises(InvalidInput, match="pg takes over rows from db"):
+        only_pg(tmp_path, {"db": DATABASE, "pg": {**DATABASE, "scale": 0}})
+
+
+def test_a_database_without_restarts_has_ended_only_if_it_has_completed(tmp_path: Path) -> None:
+    old, down = {"db": {**DATABASE, "restart": "no"}}, a_service_view("db", running=0, ready=0)
+    with pytest.raises(InvalidInput, match="pg takes over rows from db"):
+        only_pg(tmp_path, old, replace(down, failed=1))
+    assert only_pg(tmp_path, old, replace(down, desired=1, completed=1)) == ["db", "pg"]
