@@ -2,7 +2,8 @@
 change.
 
 An app has each config, secret, volume and network once. So former contents get another name if
-other services use newer ones, and volumes and networks that others use stay as they are now.
+other services use newer ones. Volumes and networks that others use stay as they are now, and so
+does the source of a secret with the same content.
 """
 
 from collections.abc import Collection, Iterator, Mapping
@@ -28,6 +29,7 @@ def beside_others(now: AppSpec, then: AppSpec, names: Collection[str]) -> AppSpe
     new = dict(_new_names(staying, then))
     known = {one.name for one in (*now.services, *then.services)}
     volumes = by_name(staying.volumes)
+    same = {(one.name, one.digest): one for one in staying.secrets}
     return replace(
         then,
         services=tuple(aligned(_renamed(one, new), staying, known) for one in then.services),
@@ -36,7 +38,9 @@ def beside_others(now: AppSpec, then: AppSpec, names: Collection[str]) -> AppSpe
             replace(one, name=new.get((FileKind.CONFIG, one.name), one.name))
             for one in then.configs
         ),
-        secrets=tuple(_secret(one, new) for one in then.secrets),
+        secrets=tuple(
+            same.get((one.name, one.digest)) or _secret(one, new) for one in then.secrets
+        ),
     )
 
 
