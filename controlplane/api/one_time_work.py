@@ -71,6 +71,22 @@ def warnings_of_completed_work(state: State, command: SetSecret) -> Iterator[str
                 )
 
 
+def notes_on_other_secrets(state: State, app: AppKey, spec: AppSpec) -> Iterator[str]:
+    """Notes on work that gets another stored secret from *spec*, and is not repeated. That may name
+    another database, which then lacks its migration."""
+    after = externals.resolved(state, app.environment, spec)
+    if isinstance(after, str):
+        return
+    for one in after.services:
+        old, name = state.services.get(ServiceKey(*app, one.name)), f"{app.app}.{one.name}"
+        if old is not None and release_tasks.that_stay(state, old, one, after):
+            yield (
+                f"{name} has completed and does not run again with the other content of its "
+                f"secret: `orbctl restart {name}` does that"
+                f"{_repeated_with(state, app, after, one.name)}"
+            )
+
+
 def _repeated_with(state: State, app: AppKey, spec: AppSpec, name: str) -> str:
     """A sentence on other completed work, such as a seed, that a restart of *name* repeats."""
     _, *followers = release_tasks.with_dependents(spec, spec, (name,))

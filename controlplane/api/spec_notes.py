@@ -3,7 +3,7 @@
 from controlplane.api.checks import notes_on_data_elsewhere, notes_on_shared_folders
 from controlplane.api.drained_returns import notes_on_drained_returns
 from controlplane.api.early_answers import notes_on_early_answers
-from controlplane.api.one_time_work import notes_on_repeated_work
+from controlplane.api.one_time_work import notes_on_other_secrets, notes_on_repeated_work
 from controlplane.api.overlaps.judge import notes_on_overlaps
 from controlplane.state.tables import State
 from orb.ids import AppKey
@@ -18,5 +18,6 @@ def notes_on_spec(state: State, app: AppKey, spec: AppSpec) -> tuple[str, ...]:
         *notes_on_overlaps(state, app, spec),
         *notes_on_drained_returns(state, app, spec),
         *notes_on_repeated_work(state, app, spec),
+        *notes_on_other_secrets(state, app, spec),
         *notes_on_early_answers(state, app, spec),
     )

@@ -8,6 +8,7 @@ import pytest
 
 from controlplane.api.one_time_work import (
     check_no_work_stops,
+    notes_on_other_secrets,
     notes_on_repeated_work,
     warnings_of_completed_work,
     warnings_of_stopped_work,
@@ -108,6 +109,23 @@ def test_work_that_has_completed_with_the_former_content_is_named(work: ServiceS
     commands = (NEW, OLD, replace(NEW, environment="prod"), replace(NEW, name="key"))
     said = [list(warnings_of_completed_work(toy.state, one)) for one in commands]
     assert said == [[warning], [], [], []]
+
+
+def test_a_manifest_that_names_another_stored_secret_is_told_of_completed_work() -> None:
+    toy = running(using(JOB))
+    toy.behaviour = lambda task: Report(task=task.id, state=TaskState.STOPPED, exit_code=0)
+    toy.run(0.5)
+    toy.do(replace(NEW, name="other"))
+    same = an_app_with_files(using(JOB), external=("pass",))
+    other = replace(same, secrets=(replace(same.secrets[0], outside_name="other"),))
+    missing = replace(same, secrets=(replace(same.secrets[0], outside_name="none"),))
+    app = AppKey("default", "shop")
+    note = (
+        "shop.work has completed and does not run again with the other content of its secret: "
+        "`orbctl restart shop.work` does that"
+    )
+    said = [list(notes_on_other_secrets(toy.state, app, one)) for one in (other, same, missing)]
+    assert said == [[note], [], []]
 
 
 def test_the_advice_names_other_work_that_it_would_repeat() -> None:
