@@ -293,10 +293,19 @@ def config(
     if output == "json":
         print_document(single("app", loaded.app), output)
         return
-    from orb.manifest.render import render
+    click.echo(_in_full(loaded, scope.offline_environment), nl=False)
 
-    links = loaded.unselected_links
-    click.echo(render(loaded.app, loaded.given, loaded.builds, loaded.unselected, links), nl=False)
+
+def _in_full(loaded: Loaded, environment: str) -> str:
+    from cli.origin import project_of
+    from orb.manifest.overridden import overridden
+    from orb.manifest.render import Provenance, render
+
+    app, given, builds = loaded.app, loaded.given, loaded.builds
+    names = overridden(app.name, given, builds.values(), os.environ, environment)
+    origin, links = project_of(loaded, takes_over=False).origin, loaded.unselected_links
+    came = Provenance(origin, dict.fromkeys(names, str(Path.cwd())))
+    return render(app, given, builds, loaded.unselected, links, provenance=came)
 
 
 @click.command()

@@ -32,8 +32,8 @@ CONFIG_BYTES_MAX: Final = 1024 * 1024
 
 def project_of(loaded: Loaded, *, takes_over: bool) -> Project:
     """The project of a manifest, as sent to the servers."""
-    origin = "" if loaded.named_after is None else origin_of(loaded.named_after, gethostname())
-    return Project(origin, takes_over)
+    folder = loaded.named_after
+    return Project(origin_of(folder, gethostname()) if folder else loaded.origin, takes_over)
 
 
 async def is_of_other_project(client: Client, environment: str, here: Declared) -> bool:

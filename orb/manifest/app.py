@@ -24,16 +24,16 @@ from orb.manifest.nodes import Entry, MapNode, Node, Scalar, is_null, looks_like
 from orb.manifest.other_keys import (
     TOP,
     VOLUME,
-    X_ORB_TOP,
     X_ORB_VOLUME,
 )
 from orb.manifest.own_names import warn_of_own_names
-from orb.manifest.relations import completions, link_names, links_in
+from orb.manifest.relations import completions, links_in
 from orb.manifest.relative_paths import has_bound_device
 from orb.manifest.service import read_service
 from orb.manifest.service_keys import SERVICE
 from orb.manifest.service_volumes import with_own_volumes
 from orb.manifest.shared_namespaces import with_others
+from orb.manifest.top_x_orb import read_top_x_orb
 from orb.manifest.unseen_databases import warn_of_unseen_databases
 from orb.manifest.unshared_files import warn_of_unshared_files
 from orb.manifest.variables import read_labels
@@ -66,8 +66,7 @@ def read_app(name: str, root: Node, profiles: Iterable[str], context: Context) -
     context.volumes = {volume.name: volume for volume in volumes}
     context.networks = read_network_specs(entries, context)
     read_declared(entries, context)
-    unselected, awaited = _read_x_orb(entries.get("x-orb"), context)
-    context.awaited = frozenset(awaited)
+    unselected = read_top_x_orb(entries.get("x-orb"), context)
     services = _services(root, entries, frozenset(profiles), context)
     warn_of_called_host_names(AppSpec(name=name, services=services), context)
     warn_of_own_names(services, context)
@@ -86,22 +85,6 @@ def read_app(name: str, root: Node, profiles: Iterable[str], context: Context) -
         configs=context.given.configs(),
         secrets=context.given.secrets(),
     )
-
-
-def _read_x_orb(entry: Entry | None, context: Context) -> tuple[dict[str, Place], dict[str, Place]]:
-    """The services in `unselected` and in `awaited` of the file's `x-orb`. Its `links` are added
-    to *context*."""
-    if entry is None:
-        return {}, {}
-    found = read_block(entry, X_ORB_TOP, x_orb_shapes.TOP, "`x-orb` of a manifest", context)
-    if "links" in found:
-        for name, links in context.values.entries(found["links"].node, "`links`").items():
-            context.unselected_links[name] = link_names(links.node)
-
-    def names(key: str) -> dict[str, Place]:
-        return dict(context.values.texts(found[key].node, f"`{key}`")) if key in found else {}
-
-    return names("unselected"), names("awaited")
 
 
 def _services(

@@ -128,7 +128,7 @@ def _microseconds(entries: Entries, key: str, context: Context) -> int:
     if text == "-1" and key == "cpu_quota":
         return -1
     if _MICROSECONDS.fullmatch(text):
-        return int(text)
+        return entry.node.value if isinstance(entry.node.value, int) else int(text)
     if re.fullmatch(r"\d{1,15}us", text):
         return int(text[:-2])
     length = context.values.duration(entry.node, f"`{key}`")

@@ -26,7 +26,6 @@ from orb.manifest.diagnostics import (
     Problems,
     Severity,
 )
-from orb.manifest.dotenv import parse_dotenv
 from orb.manifest.dotted_names import without_dots
 from orb.manifest.files import (
     NAMES,
@@ -34,8 +33,6 @@ from orb.manifest.files import (
     Files,
     called_default,
     compose_overrides,
-    is_current,
-    is_file,
     is_folder,
     manifest_in,
     other_manifests,
@@ -46,9 +43,11 @@ from orb.manifest.files import (
 from orb.manifest.listed_files import listed_in, why_partial
 from orb.manifest.merge import once, without_directives
 from orb.manifest.nodes import MapNode, Node
+from orb.manifest.overridden import refuse_other_values
 from orb.manifest.pre_start import with_jobs
 from orb.manifest.proxy_suggestions import Suggestion, note_proxied
 from orb.manifest.unread_overrides import unread_override
+from orb.manifest.variable_files import note_ignored, read_variables
 from orb.spec import DEFAULT_ENVIRONMENT, AppSpec
 from orb.validate import findings
 
@@ -106,6 +105,8 @@ class Loaded:
     """The name of the file for the variables of the target environment, if it does not exist."""
     usual_values: Mapping[str, str] = field(default_factory=dict, repr=False)
     """Then the variables from `.env`, which apply instead."""
+    origin: str = ""
+    """In the output of `orbctl config`: the project whose folder has named the app."""
 
     @property
     def remarks(self) -> tuple[Diagnostic, ...]:
@@ -140,7 +141,7 @@ def load(
     listed = paths or _listed(environment, target_environment, files, problems)
     manifests = _manifests(listed, target_environment, problems)
     folders = (folder := folder_of(manifests[0]), *(() if paths else (Path(),)))
-    variables = _variables(folders, target_environment, environment, files, problems)
+    variables = read_variables(folders, target_environment, environment, files, problems)
     partial = why_partial(() if listed else manifests, variables, target_environment, problems)
     documents = _documents(assembly := Assembly(files, problems), manifests)
     asked = project_name or variables.get("COMPOSE_PROJECT_NAME")
@@ -150,9 +151,8 @@ def load(
     app_names.warn_of_folder(named_after, manifests[0], environment, problems)
     root = _assembled(assembly, documents, origin, name, named_after)
     context = _context(assembly, folder, variables, target_environment, here=here)
-    wanted = profiles or _listed_profiles(variables)
-    app = _checked(read_app(name, root, wanted, context), context) if documents else None
-    suggested = {} if app is None else note_proxied(app, root, context)
+    app, suggested = _interpreted(name, root, profiles, context) if documents else (None, {})
+    refuse_other_values(context, environment, keeps_name=name in {project_name, assembly.name})
     problems.raise_errors()
     if app is None:
         raise ManifestError([])
@@ -177,7 +177,17 @@ def load(
         stated_modes=tuple(context.stated_modes),
         lacks_file=(lacks := _lacking_file(folders, target_environment, environment)),
         usual_values=_usual_values(variables, environment) if lacks else {},
+        origin="" if asked else context.origin,
     )
+
+
+def _interpreted(
+    name: str, root: Node, profiles: Sequence[str], context: Context
+) -> tuple[AppSpec, Mapping[str, Suggestion]]:
+    """The checked app, and replacements for labels that Orb does not read."""
+    wanted = profiles or _listed_profiles(context.variables)
+    app = _checked(read_app(name, root, wanted, context), context)
+    return app, note_proxied(app, root, context)
 
 
 def _lacking_file(folders: Sequence[Path], target: str, environment: Mapping[str, str]) -> str:
@@ -193,7 +203,9 @@ def _usual_values(variables: Mapping[str, str], environment: Mapping[str, str]) 
 
 def asked_name(environment: Mapping[str, str], target_environment: str, problems: Problems) -> str:
     """COMPOSE_PROJECT_NAME in a folder without a manifest; empty if it is not set."""
-    variables = _variables((Path(),), target_environment, environment, Files(problems), problems)
+    variables = read_variables(
+        (Path(),), target_environment, environment, Files(problems), problems
+    )
     return variables.get("COMPOSE_PROJECT_NAME", "")
 
 
@@ -243,7 +255,7 @@ def _listed(
     environment: Mapping[str, str], target_environment: str, files: Files, problems: Problems
 ) -> tuple[Path, ...]:
     """The files of COMPOSE_FILE, from the environment or from `.env` of the current folder."""
-    return listed_in(_variables((Path(),), target_environment, environment, files, problems))
+    return listed_in(read_variables((Path(),), target_environment, environment, files, problems))
 
 
 def _manifests(
@@ -272,7 +284,7 @@ def _manifests(
             message = f"this file is ignored, as in Compose, because {more[0].name} exists too"
             problems.warn(Place(str(other)), message, "Keep one of them, or name all with -f.")
     if target_environment == DEFAULT_ENVIRONMENT:
-        _note_ignored(called_default(found[0]), found, "-f", problems)
+        note_ignored(called_default(found[0]), found, "-f", problems)
         warn_of_left_override(found[0], problems, found=was_found)
     warn_of_misnamed(found, target_environment, problems)
     return (*found, *_unnamed(more, found, problems))
@@ -288,54 +300,11 @@ def _unnamed(more: Sequence[Path], found: Sequence[Path], problems: Problems) ->
     return unnamed
 
 
-def _note_ignored(
-    paths: Sequence[Path], named: Sequence[Path], option: str, problems: Problems
-) -> None:
-    """Note the files that the first release read in the default environment."""
-    used = {path.absolute() for path in named}
-    for path in paths:
-        if is_file(path) and path.absolute() not in used:
-            message = "this file is ignored, as in Compose"
-            problems.note(Place(str(path)), message, f"Name it with {option}.")
-
-
 def _nearest_folder() -> Path:
     """The current folder, or the nearest one above it that has a manifest."""
     if manifest_in(Path()):
         return Path()
     return next((each for each in Path().absolute().parents if manifest_in(each)), Path())
-
-
-def _variables(
-    folders: Sequence[Path],
-    target_environment: str,
-    environment: Mapping[str, str],
-    files: Files,
-    problems: Problems,
-) -> dict[str, str]:
-    """The variables, each source overriding the previous ones: `.env` in *folders* or the files of
-    COMPOSE_ENV_FILES, `.env.<environment>` in these folders, and the environment of the process."""
-    folders = folders[:1] if is_current(folders[0]) else folders
-    named = environment.get("COMPOSE_ENV_FILES", "")
-    # `--env-file` writes one path a line.
-    listed = [Path(name) for name in named.split("\n" if "\n" in named else ",") if name]
-    is_disabled = environment.get("COMPOSE_DISABLE_ENV_FILE", "").lower() in {"1", "t", "true"}
-    usual = [] if listed or is_disabled else [folder / ".env" for folder in folders]
-    own = [folder / f".env.{target_environment}" for folder in folders]
-    if target_environment == DEFAULT_ENVIRONMENT:  # `.env.default` is usually a template
-        _note_ignored(own, listed, "--env-file", problems)
-        own = []
-    there = [os.path.realpath(path) for path in own if is_file(path)] if listed else []
-    if len(there) == 1 and there[0] in map(os.path.realpath, listed):
-        own = []  # it counts where it was named
-    found: dict[str, str] = {}
-    for path in (*listed, *filter(files.has_variables, (*reversed(usual), *own))):
-        # As in Compose, `.env` of the current folder also wins inside that of the manifest.
-        first = {**found, **environment} if path in usual else environment
-        if (text := files.read(path)) is not None:
-            read = parse_dotenv(text, str(path), first, problems, found)
-            found = {**read, **found} if path in usual else {**found, **read}
-    return {**found, **environment}
 
 
 def _assembled(

@@ -240,6 +240,9 @@ X_ORB_TOP: Final[Table] = table(
     honoured("unselected", "services that the file omits and that stay in the cluster"),
     honoured("awaited", "services that an `unselected` one waits for to complete"),
     honoured("links", "the `links` of each `unselected` service: the names that they give stay"),
+    honoured("origins", "the project of an app that was named after its folder"),
+    honoured("not_sent", "bound paths that were relative: they may not replace sent files"),
+    honoured("overridden", "variables that may not come from the `.env` of the given folder"),
 )
 
 NOT_ACTIVE_YET: Final = "not active yet"

@@ -1,6 +1,7 @@
 """Writes an app as canonical Compose text, including defaults: the output of `orbctl config`."""
 
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 
 from orb.manifest.build_spec import BuildSpec
 from orb.manifest.contents import Given
@@ -24,12 +25,24 @@ from orb.spec import (
 )
 
 
+@dataclass(frozen=True, slots=True)
+class Provenance:
+    """Where the name and the variables of an app came from."""
+
+    origin: str = ""
+    """The project whose folder has named it; empty: a user has."""
+    overridden: Mapping[str, str] = field(default_factory=dict)
+    """The variables whose value in `.env` was not used, with the folder of that file."""
+
+
 def render(
     app: AppSpec,
     given: Given | None = None,
     builds: Mapping[str, BuildSpec] | None = None,
     unselected: Sequence[str] = (),
     links: Mapping[str, Sequence[tuple[str, str]]] | None = None,
+    *,
+    provenance: Provenance | None = None,
 ) -> str:
     """A manifest that loads as *app* again.
 
@@ -38,11 +51,7 @@ def render(
     the build settings, and *unselected* the services that no enabled profile selects: applying the
     text leaves them unchanged, and keeps the names that their *links* give to others.
     """
-    needs = (each for service in app.services for each in service.depends_on)
-    awaited = {each.service for each in needs if each.condition is Condition.COMPLETED}
-    by_others = [
-        one.name for one in app.services if one.restart.ends_if_lost and one.name not in awaited
-    ]
+    came = provenance or Provenance()
     document: dict[str, Value] = {
         "name": text(app.name),
         "services": {
@@ -68,17 +77,34 @@ def render(
         **_declared(app, given, builds or {}),
         "x-orb": present(
             {
-                "unselected": [text(name) for name in unselected],
-                "awaited": [text(name) for name in by_others],
-                "links": {
-                    name: [text(f"{other}:{alias}") for other, alias in linked]
-                    for name, linked in (links or {}).items()
-                    if linked
-                },
+                **_left_out(app, unselected, links or {}),
+                "origins": {app.name: text(came.origin)} if came.origin else {},
+                "not_sent": [text(path) for path in sorted(given.not_sent if given else ())],
+                "overridden": pairs(came.overridden),
             }
         ),
     }
     return emit(present(document))
+
+
+def _left_out(
+    app: AppSpec, unselected: Sequence[str], links: Mapping[str, Sequence[tuple[str, str]]]
+) -> Mapping[str, Value]:
+    """What the services that no profile selects mean for the others."""
+    needs = (each for service in app.services for each in service.depends_on)
+    awaited = {each.service for each in needs if each.condition is Condition.COMPLETED}
+    by_others = [
+        one.name for one in app.services if one.restart.ends_if_lost and one.name not in awaited
+    ]
+    return {
+        "unselected": [text(name) for name in unselected],
+        "awaited": [text(name) for name in by_others],
+        "links": {
+            name: [text(f"{other}:{alias}") for other, alias in linked]
+            for name, linked in links.items()
+            if linked
+        },
+    }
 
 
 def _declared(

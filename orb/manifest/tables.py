@@ -14,6 +14,12 @@ from orb.trust import Trust
 
 EVERY: Final = "*"
 """Matches any name and any list item in a path."""
+_CONFIG: Final = (
+    "`orbctl config` prints the result of all files. You can apply its output: the `x-orb` at\n"
+    "the end keeps the checks of the files. `apply` reads the variable of a secret and\n"
+    "COMPOSE_PROJECT_NAME again, so give it the same `--env-file`, `-p` and variables. In the\n"
+    "same folder, it refuses a value of `.env` that `config` has not used."
+)
 _FILES: Final = {
     "Manifest": "The files of `-f`; else those in COMPOSE_FILE; else `orb.yaml`, `compose.yaml` or "
     "`docker-compose.yml` in this folder or the nearest one above it",
@@ -158,7 +164,7 @@ def _lines() -> Iterator[str]:
     yield ""
     meanings = ((support.label, meaning) for support, meaning in _MEANINGS.items())
     yield from _table(("Support", "Meaning"), meanings)
-    yield from _chapter("Files", "`orbctl config` prints the result of all files.", "")
+    yield from _chapter("Files", _CONFIG, "")
     yield from _table(("What", "Source"), _FILES.items())
     yield from ("", *chapters.PROJECT, "", *chapters.DIFFERENCES)
     yield from _chapter("Binds", *chapters.BINDS)
@@ -178,6 +184,7 @@ def _steps() -> Iterator[str]:
     inherited = ", ".join(f"`{name}`" for name in service.OF_CONTAINER)
     yield f"A step also accepts these keys of a service: {inherited}."
     yield "It inherits them, except `hostname`, aliases, fixed addresses and anonymous volumes."
+    yield "Compose 5.5 does not pass `user` and `entrypoint` on: set them in the step."
     yield "The `constraints` and `x-orb.priority` of the service apply to its steps too."
     yield "Its `deploy.resources` do not, except the limit of memory beside a `memswap_limit`."
     yield ""

@@ -196,6 +196,9 @@ _TOP: Final[dict[str, Shape]] = {
     "unselected": Each(Text()),
     "awaited": Each(Text()),
     "links": Named(Each(Text())),
+    "origins": Named(Text()),
+    "not_sent": Each(Text()),
+    "overridden": Named(Text()),
 }
 
 

@@ -82,6 +82,7 @@ def endpoint(**said: object) -> ContainerSpec:
         ("oom_score_adj: -500", kernel(oom_score_adj=-500)),
         ("cpuset: 0,2-3", kernel(cpuset="0,2-3")),
         ("cpu_shares: 73", kernel(cpu_shares=73)),
+        ("cpu_quota: 010000", kernel(cpu_quota_us=4_096)),
         ("cpu_period: 20ms\ncpu_quota: 50000", kernel(cpu_period_us=20_000, cpu_quota_us=50_000)),
         ("cpu_rt_runtime: 400ms\ncpu_rt_period: 1400us",
          kernel(cpu_rt_runtime_us=400_000, cpu_rt_period_us=1_400)),

@@ -74,7 +74,7 @@ PLACES = {
     "secrets: {s: {environment: S}}",
     "secrets.*": USES + "volumes: {v: }\nnetworks: {n: }\nconfigs: {c: {content: x}}\n"
     "secrets: {s: {HERE}}",
-    "x-orb": "services: {web: {image: i}}\nx-orb: {HERE}",
+    "x-orb": "name: shop\nservices: {web: {image: i}}\nx-orb: {HERE}",
 }
 PLACES |= {
     "volumes.*.external": PLACES["volumes.*"].replace("HERE", "external: {HERE}"),
@@ -407,12 +407,16 @@ secrets.*: environment: S, name: b | environment: S
 secrets.*.external: name: a
 x-orb: unselected: [a]
 x-orb: awaited: [web]
+x-orb: origins: {shop: elsewhere}
+x-orb: not_sent: [/srv/a]
+x-orb: overridden: {OF_FILE: FOLDER}
 x-orb: links: {a: ['web:www']}
 """
 FILES = {
     "other.yaml": "services: {other: {image: 'o:${A:-none}', env_file: {path: b.env, required: "
     "false}}}",
     "base.yaml": "services: {db: {image: base, tty: true}}",
+    ".env": "OF_FILE=1",
     "a.env": "A='b'\n",
     "sub/b.env": "B=c\n",
 }
@@ -435,13 +439,14 @@ LINES += [  # a step has all keys of a container
 
 def meaning(folder: Path, text: str) -> tuple[object, ...]:
     """All that comes of a manifest: what is run, built and said."""
-    (folder / "compose.yaml").write_text(text)
+    (folder / "compose.yaml").write_text(text.replace("FOLDER", str(folder)))
     try:
         found = load([folder / "compose.yaml"], environment=VARIABLES)
     except ManifestError as error:
         return (str(error),)
     said = [(each.severity, each.message) for each in (*found.warnings, *found.notes)]
-    return (found.app, found.contents, found.builds, found.unselected, found.unselected_links, said)
+    printed = (found.unselected, found.unselected_links, found.origin, found.given.not_sent)
+    return (found.app, found.contents, found.builds, printed, said)
 
 
 @pytest.mark.parametrize("line", LINES)
