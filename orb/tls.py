@@ -129,10 +129,8 @@ def cluster_mark(ca: Path) -> str:
     certificate. Renewed certificates contain it. Raises InvalidInput."""
     try:
         return _mark(ssl.PEM_cert_to_DER_cert(ca.read_text(encoding="ascii")))
-    except ValueError:
-        raise InvalidInput(
-            f"{ca} is not a certificate", remedy="restore the file from a copy"
-        ) from None
+    except ValueError:  # TLS also accepts a byte order mark, and text around the certificate
+        return _mark(read_certificate(ca).public_bytes(Encoding.DER))
 
 
 def _mark(der: bytes) -> str:

@@ -112,3 +112,11 @@ def test_a_certificate_ends_with_the_ca_file_beside_it(tmp_path: Path) -> None:
     files = Authority.create("test", days=100).issue(Identity("node", "n1"), tmp_path)
     found = ends(files)
     assert round((found["cert.pem"] - found["ca.pem"]) / 3_600_000) == 0
+
+
+@pytest.mark.parametrize("before", [b"\xef\xbb\xbf", b"\n", b"Certificate:\n    Data:\n"])
+def test_text_before_a_ca_does_not_change_its_mark(tmp_path: Path, before: bytes) -> None:
+    Authority.create("prod").save(tmp_path)
+    saved = tmp_path / "saved.pem"
+    saved.write_bytes(before + (tmp_path / "ca.pem").read_bytes())
+    assert cluster_mark(saved) == cluster_mark(tmp_path / "ca.pem")
