@@ -149,7 +149,8 @@ class AgentConfig:
     container_ranges: tuple[str, ...] = option(
         words_of("NETWORK,…", container_range),
         "the address ranges for networks of apps on this machine, in order of preference; "
-        "ranges that the machine already routes are skipped",
+        "ranges that the machine already routes are skipped. A new node with this option has no "
+        "direct or encrypted connections to others; one with address blocks uses these first",
         default=CONTAINER_RANGES,
     )
     labels: Mapping[str, str] = option(

@@ -60,7 +60,7 @@ async def _is_docker_used(config: AgentConfig) -> bool:
 
     engine = Engine(config.docker_host)
     seconds = KNOWN_DOCKER_SECONDS if left else AUTO_DOCKER_SECONDS
-    remedy = "`runtime = process` has tasks run as processes instead"
+    remedy = '`runtime = "process"` has tasks run as processes instead'
     try:
         async with asyncio.timeout(seconds):
             await engine.version()  # not the facts: a broken plugin delays the list of volumes

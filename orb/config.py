@@ -211,7 +211,8 @@ def _from_file(
     try:
         content = tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
-        raise InvalidInput(f"{path} is not a valid TOML file: {error}") from None
+        remedy = 'write text in quotes, as in `name = "n1"`' if "Invalid value" in error.msg else ""
+        raise InvalidInput(f"{path} is not a valid TOML file: {error}", remedy=remedy) from None
     fields = {row.name: field for field, row in rows.items()}
     given = {}
     for key, value in content.items():

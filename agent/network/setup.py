@@ -60,7 +60,7 @@ NEIGHBOURS_FILE: Final = "taken-{}-ports.json"
 NO_PROXY: Final = (
     "HAProxy is missing, is older than 2.6 or does not run, so containers here may not find "
     "services: `apt-get install haproxy`, then `orbctl restart APP -e ENV` for the apps that have "
-    "started here without it; if the node needs no proxy, give its agent `proxy = off`"
+    'started here without it; if the node needs no proxy, give its agent `proxy = "off"`'
 )
 
 

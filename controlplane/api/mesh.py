@@ -1,6 +1,6 @@
 """Views of the container network."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 
 from controlplane.api.look import Look
@@ -8,9 +8,14 @@ from controlplane.reconcilers.blocks import left_out, routes_all
 from controlplane.state.tables import Node, State
 from orb.address_blocks import AUTO, OFF, effective_way, span_of
 from orb.cluster import MeshPeerView, MeshView
+from orb.ids import NodeName
 
 NAMED_MAX = 3
 """Nodes that one problem names."""
+OWN_RANGES = (
+    "`container-ranges` of the agent keeps it out, so its calls to other nodes are not encrypted: "
+    "remove that option, and restart the agent and the services there"
+)
 
 
 def mesh_of(look: Look, node: Node, peers_max: int | None = None) -> MeshView | None:
@@ -40,15 +45,24 @@ def mesh_of(look: Look, node: Node, peers_max: int | None = None) -> MeshView | 
 
 def why_without_blocks(state: State, node: Node) -> str:
     """Why a node has no address block although it needs one; empty if it has one or needs none."""
+    network = state.container_network
+    if _has_own_ranges(node):
+        return OWN_RANGES if state.container_way else ""
     if node.blocks or not node.facts.blocks:
         return ""
-    network = state.container_network
     if network == OFF:
         return "`container-network` of the servers is off"
     if network and routes_all(node, span_of(network)):
         return f"it reaches {network} already: choose another `container-network` of the servers"
     remedy = "`orbctl forget` lost nodes, or choose a larger `container-network` of the servers"
     return f"no block of {network} is free: {remedy}" if network else ""
+
+
+def _has_own_ranges(node: Node) -> bool:
+    """Every other agent since 0.2 with an engine and a proxy asks for a block when it starts."""
+    facts = node.facts
+    may_ask = facts.runtime == "docker" and bool(facts.machine and facts.proxy)
+    return may_ask and not (facts.blocks or node.blocks)
 
 
 def problems(look: Look) -> Iterator[str]:
@@ -66,17 +80,25 @@ def problems(look: Look) -> Iterator[str]:
     )
     if look.state.container_way == AUTO and not any(able):
         return  # all nodes lack the same, and no other transport was requested
-    troubles: dict[str, list[str]] = {}
-    without = {node.name: why_without_blocks(look.state, node) for node in left_out(look.state)}
-    for name, view in sorted(seen.items()):
-        if view is not None and (trouble := view.trouble or without.get(name)):
-            troubles.setdefault(trouble, []).append(name)
-    for trouble, names in troubles.items():
+    for trouble, names in _troubles(look.state, seen).items():
         more = f" and {len(names) - NAMED_MAX} more" if len(names) > NAMED_MAX else ""
         yield (
             f"the container network of {', '.join(names[:NAMED_MAX])}{more}: {trouble}; until "
             "then, names such as `2.db` may not lead to replicas there"
         )
+
+
+def _troubles(state: State, seen: Mapping[NodeName, MeshView | None]) -> dict[str, list[str]]:
+    """The nodes by their trouble."""
+    troubles: dict[str, list[str]] = {}
+    without = {node.name: why_without_blocks(state, node) for node in left_out(state)}
+    for name, view in sorted(seen.items()):
+        if view is not None and (trouble := view.trouble or without.get(name)):
+            troubles.setdefault(trouble, []).append(name)
+    if state.container_way:  # such a node is told nothing of it, and so reports nothing
+        for node in filter(_has_own_ranges, map(state.nodes.__getitem__, sorted(seen))):
+            troubles.setdefault(OWN_RANGES, []).append(node.name)
+    return troubles
 
 
 def _of_options(look: Look) -> Iterator[str]:

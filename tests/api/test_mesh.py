@@ -181,3 +181,28 @@ def test_a_missing_conntrack_is_described_but_is_no_problem():
         "wireguard, MTU 1420",
         "`conntrack` is missing, so all calls to services pass the proxy: install the package",
     ]
+
+
+@pytest.mark.parametrize(
+    ("way", "facts", "is_named"),
+    [
+        ("auto", {}, True),
+        ("", {}, False),
+        ("auto", {"runtime": "process"}, False),
+        ("auto", {"machine": ""}, False),
+        ("auto", {"proxy": ""}, False),
+    ],
+    ids=["own ranges", "no mesh", "processes", "first release", "no proxy"],
+)
+def test_a_node_that_asks_for_no_block_is_named(way, facts, is_named) -> None:
+    first, own = replace(a_node("n1"), blocks=("10.9.0.0/26",)), a_node("n2")
+    usual = {"runtime": "docker", "machine": "a-b", "proxy": "haproxy 2.6.12"}
+    state = a_state_with(first, replace(own, facts=replace(own.facts, **usual | facts)))
+    state.container_way, state.container_network = way, "10.9.0.0/16"
+    mesh = Mesh(state)
+    mesh.heard(first.name, pb.MeshPart(mtu=1420))
+
+    why = mesh_views.OWN_RANGES * is_named
+    told = list(problems(replace(a_look(state), mesh=mesh)))
+    assert told == [f"the container network of n2: {why}; {EFFECT}"] * is_named
+    assert mesh_views.why_without_blocks(state, state.nodes[own.name]) == why

@@ -147,3 +147,10 @@ def test_the_help_lists_every_option() -> None:
     text = help_text(Example, program="server", about="An example.")
     for word in ("--name NAME", "its name (required)", "--in-memory, --no-in-memory", "info|debug"):
         assert word in text
+
+
+def test_text_without_quotes_is_explained(tmp_path: Path) -> None:
+    (file := tmp_path / "bad.toml").write_text("name = s1\n")
+    with pytest.raises(InvalidInput) as caught:
+        read("--config", str(file))
+    assert caught.value.remedy == 'write text in quotes, as in `name = "n1"`'
