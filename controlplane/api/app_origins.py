@@ -17,9 +17,10 @@ NAMES_SHOWN_MAX: Final = 5
 
 
 def check_origin(state: State, app: AppKey, spec: AppSpec, request: pb.ApplyRequest) -> None:
-    """Raises Conflict if the app belongs to another project and would lose or change services.
+    """Raises Conflict if the app belongs to another project and its services would change.
 
-    A request without an origin names its app explicitly, so it is not checked.
+    A new service counts too: it may get the volumes of the others, and the app would belong to its
+    project afterwards. A request without an origin names its app, so it is not checked.
     """
     if len(request.origin) > ORIGIN_CHARACTERS_MAX:
         raise InvalidInput(f"`origin` is longer than {ORIGIN_CHARACTERS_MAX} characters")
@@ -27,11 +28,11 @@ def check_origin(state: State, app: AppKey, spec: AppSpec, request: pb.ApplyRequ
     if request.take_over or known is None or request.origin in {"", known.origin}:
         return
     now = releases.current(state, app)
-    lost = _lost(now.spec, spec) if known.origin and now is not None else ""
-    if lost:
+    effect = _effect(now.spec, spec) if known.origin and now is not None else ""
+    if effect:
         raise Conflict(
             f"{app.app} is the app of another project, {known.origin}; from {request.origin} "
-            f"this would {lost}",
+            f"this would {effect}",
             remedy=(
                 "both apps are named after their folders: set another `name:` in this "
                 "manifest, or add --take-over to replace the app"
@@ -51,12 +52,13 @@ def notes_on_same_project(state: State, app: AppKey, request: pb.ApplyRequest) -
     )[:NAMES_SHOWN_MAX]
 
 
-def _lost(now: AppSpec, then: AppSpec) -> str:
+def _effect(now: AppSpec, then: AppSpec) -> str:
     """The effect on the services of *now*, such as `remove web and change db`; empty for none."""
     before, after = diffs.by_name(now), diffs.by_name(then)
     removed = [name for name in before if name not in after]
     changed = [name for name in before if name in after and before[name] != after[name]]
-    parts = [("remove", removed), ("change", changed)]
+    added = [] if removed or changed else [name for name in after if name not in before]
+    parts = [("remove", removed), ("change", changed), ("add", added)]
     return " and ".join(f"{verb} {_listed(names)}" for verb, names in parts if names)
 
 
