@@ -24,7 +24,7 @@ from cli.other_checkouts import check_checkout
 from cli.queries import AppliedRelease, Query, Unreachable
 from cli.release_queue import wait_for_others
 from cli.screen import note
-from cli.second_writers import ended_writers, refuse_beside_unselected, refuse_second_writers
+from cli.second_writers import Ended, refuse_beside_unselected, refuse_second_writers
 from cli.side_effects import what_resumes
 from orb.combined_specs import missing
 from orb.equivalent_specs import with_old_devices
@@ -64,6 +64,11 @@ class Seen:
         if self.spec is None:
             return self
         return replace(self, spec=with_keys_of(self.spec, declared, only_clashes=only_clashes))
+
+    def lacks_releases_since(self, release: int) -> bool:
+        """Whether the servers have named only some of the later releases."""
+        later = sum(view.number > release for view in self.releases)
+        return 0 < later < self.release - release
 
     def changed_since(self, release: int) -> frozenset[str]:
         """The parts that later releases changed, as far as known."""
@@ -122,7 +127,7 @@ def with_other_services(
         spec = with_old_devices(with_known_names(spec, seen.spec, loaded.given.attached), seen.spec)
     spec = _with_others(seen, spec, loaded, keep=keep or only)
     if seen.spec is not None and not share:
-        ended = ended_writers(seen.spec, seen.services)
+        ended = Ended(seen.spec, seen.services)
         refuse_beside_unselected(spec, seen.spec, loaded, ended)
         if keep or only:
             refuse_second_writers(spec, seen.spec, loaded, ended, keep=keep)
@@ -322,6 +327,9 @@ def _merged_request(request: ApplyRequest, seen: Seen, now: Seen, error: Conflic
             f"another release was made meanwhile: {what}, and both change {', '.join(both)}",
             remedy=_remedy(app),
         ) from None
+    if now.lacks_releases_since(seen.release):
+        why = f"{app} is at release {now.release}, too far from {seen.release} to compare them"
+        raise Conflict(f"nothing was applied: {why}", remedy="plan and apply again") from None
     whole = merged(seen.spec, mine, now.spec, request.reserving)
     unplanned = (run_again(now.spec, whole) | _retried(seen, now, whole)) - run_again(
         seen.spec, mine

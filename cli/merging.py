@@ -14,7 +14,7 @@ from orb.equivalent_specs import (
     with_old_modes,
     with_old_reservation,
 )
-from orb.second_writers import is_likely_renamed, may_be_renamed, second_writers
+from orb.second_writers import is_likely_renamed, may_be_renamed, second_writers, with_replicas
 from orb.spec import AppSpec, ServiceSpec
 
 PARTS: Final[Mapping[str, str]] = {
@@ -53,7 +53,7 @@ def clashes(
 ) -> Sequence[str]:
     """The parts that both changed differently. *since* has all parts that were changed meanwhile,
     including reverted ones, so that a reverted change is not applied again. Data counts if both
-    gave it a new writer, as when each renames a database."""
+    gave it a new writer, as when each renames a database, or scales another one up."""
     mine = _with_stored_reservations(as_declared(mine), as_declared(base), reserving)
     changed = touched(base, theirs).union(since)
     both = touched(base, mine, reserving) & touched(mine, theirs) & changed
@@ -62,7 +62,9 @@ def clashes(
     both = both.union(*(_lost_needs(one, whole) for one in chosen if one.name not in both))
     writers = second_writers(whole, theirs, mine)
     is_rename = may_be_renamed if missing(base.services, mine.services) else is_likely_renamed
-    return sorted(both.union(f"who writes to {one.data}" for one in writers if is_rename(one)))
+    turns = second_writers(whole, with_replicas(theirs), with_replicas(mine))
+    doubled = (*filter(is_rename, writers), *filter(is_likely_renamed, turns))
+    return sorted(both.union(f"who writes to {one.data}" for one in doubled))
 
 
 def _lost_needs(service: ServiceSpec, whole: AppSpec) -> Iterator[str]:

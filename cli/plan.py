@@ -172,10 +172,14 @@ class _Wishes(NamedTuple):
 
 async def _preview_again(client: Client, planned: Planned) -> PlanView:
     """Preview a saved plan again."""
+    from orb.spec import AppSpec
+    from orb.wire import to_record
 
     async def plan(request: ApplyRequest, seen: Seen) -> PlanView:
-        del seen
-        return await client.plan(request)
+        view, spec = await client.plan(request), to_record(request.spec, AppSpec, "spec")
+        if said := repeated_by_apply(seen.spec, seen.services, spec):
+            note(f"warning: {said}")
+        return view
 
     request, seen = await with_changes_since(client, planned.request, planned.base)
     return await merge_later_releases(client, request, seen, plan)

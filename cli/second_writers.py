@@ -1,6 +1,5 @@
 """Refuses to keep a service beside the one that takes over its data, as in a rename."""
 
-from dataclasses import replace
 from typing import TYPE_CHECKING
 
 import click
@@ -8,19 +7,20 @@ import click
 from cli.kept_services import finished_services
 from cli.screen import note
 from orb.combined_specs import missing
-from orb.data_folders import database_mounts
 from orb.errors import InvalidInput
 from orb.second_writers import (
     SecondWriter,
     are_databases,
     is_likely_renamed,
     may_be_renamed,
+    run_same_program,
     second_writers,
+    with_replicas,
 )
 from orb.spec import AppSpec
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
+    from collections.abc import Sequence
 
     from orb.cluster import ServiceView
     from orb.manifest import Loaded
@@ -32,28 +32,35 @@ share_data_option = click.option(
 )
 
 
-def ended_writers(now: AppSpec, views: Sequence[ServiceView]) -> set[str]:
-    """The services that write no more. A database with `restart: "no"` counts only if it has
-    completed: it may be restarting, and after a crash Orb advises to restart it."""
-    completed = {view.name for view in views if view.completed}
-    databases = {one.name for one in now.services if database_mounts(one.task) and not one.is_job}
-    return {*finished_services(now, views)} - (databases - completed)
+class Ended:
+    """The services that write no more."""
+
+    def __init__(self, now: AppSpec, views: Sequence[ServiceView]) -> None:
+        self._finished = finished_services(now, views)
+        self._completed = {view.name for view in views if view.completed}
+
+    def has(self, found: SecondWriter) -> bool:
+        """Whether the one that stays is among them. The same database with `restart: "no"` is only
+        if it has completed: it may be restarting, and after a crash Orb advises to restart it."""
+        name = found.staying.name
+        may_return = are_databases(found) and run_same_program(found)
+        return name in self._finished and (name in self._completed or not may_return)
 
 
 def refuse_second_writers(
-    spec: AppSpec, now: AppSpec, loaded: Loaded, ended: Collection[str], *, keep: bool
+    spec: AppSpec, now: AppSpec, loaded: Loaded, ended: Ended, *, keep: bool
 ) -> None:
     """Check the services that *spec* leaves as they are *now*, unless they have *ended*. With
     *keep* they may be those of another manifest, so only a likely rename is refused, and a
     possible one gets a warning. Raises InvalidInput."""
     whole = loaded.whole or loaded
-    declared = _with_replicas(whole.app)
+    declared = with_replicas(whole.app)
     idle = {one.name for one in missing(whole.app.services, declared.services)}
-    turns = second_writers(spec, _with_replicas(now), declared)
+    turns = second_writers(spec, with_replicas(now), declared)
     takes_turn = [one for one in turns if one.staying.name in idle or _is_same_database(one)]
     for found in (*second_writers(spec, now, whole.app), *takes_turn):
         new, old, data = found
-        if old.name in whole.unselected or old.name in ended:
+        if old.name in whole.unselected or ended.has(found):
             continue
         if not keep or is_likely_renamed(found):
             how = f"apply the whole manifest without --keep, which stops {old.name} first"
@@ -65,15 +72,13 @@ def refuse_second_writers(
             )
 
 
-def refuse_beside_unselected(
-    spec: AppSpec, now: AppSpec, loaded: Loaded, ended: Collection[str]
-) -> None:
+def refuse_beside_unselected(spec: AppSpec, now: AppSpec, loaded: Loaded, ended: Ended) -> None:
     """Check the databases that stay as they are *now* because no enabled profile selects them: one
     may have been moved into a profile to retire it. Raises InvalidInput."""
     whole = loaded.whole or loaded
-    for found in second_writers(spec, _with_replicas(now), whole.app):
+    for found in second_writers(spec, with_replicas(now), whole.app):
         old = found.staying.name
-        stays = old in whole.unselected and old not in ended
+        stays = old in whole.unselected and not ended.has(found)
         if stays and _is_same_database(found):
             how = "remove it from the manifest" if found.staying.is_global else "scale it to 0"
             raise _refusal(found, f"no enabled profile selects {old}: {how} first")
@@ -90,8 +95,3 @@ def _refusal(found: SecondWriter, remedy: str) -> InvalidInput:
         "both would write to it",
         remedy=f"{remedy}; if they are meant to share it, add --share-data once",
     )
-
-
-def _with_replicas(spec: AppSpec) -> AppSpec:
-    running = (one for one in spec.services if one.replicas or one.is_global or one.autoscale)
-    return replace(spec, services=tuple(running))

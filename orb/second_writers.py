@@ -6,6 +6,7 @@ services that share the data, but two databases on the same files destroy them.
 
 import re
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import Final, NamedTuple
 
 from orb.data_folders import database_mounts
@@ -104,6 +105,12 @@ def is_likely_renamed(found: SecondWriter) -> bool:
     return _program(found.coming) == _program(found.staying)
 
 
+def with_replicas(spec: AppSpec) -> AppSpec:
+    """The app without the services that are scaled to 0."""
+    running = (one for one in spec.services if one.replicas or one.is_global or one.autoscale)
+    return replace(spec, services=tuple(running))
+
+
 def _paths(service: ServiceSpec, data: str) -> set[str]:
     return {mount.target for mount in _written(service) if _data(mount)[0] == data}
 
@@ -122,7 +129,7 @@ def _lasting(spec: AppSpec) -> AppSpec:
     """The app without services that are known to end, or have no replicas."""
     needs = (each for one in spec.services for each in one.depends_on)
     awaited = {each.service for each in needs if each.condition is Condition.COMPLETED}
-    running = (one for one in spec.services if one.is_global or one.replicas or one.autoscale)
+    running = with_replicas(spec).services
     services = tuple(one for one in running if not one.is_job and one.name not in awaited)
     return AppSpec(name=spec.name, services=services)
 

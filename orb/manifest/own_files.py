@@ -13,4 +13,4 @@ def is_own(file: Path, sent: Path) -> bool:
         return file.parent != sent and is_in_own_folder(file.with_name("cert.pem"))
     if file.name == "ca-key.pem":
         return is_of_init(file.parent.parent)
-    return file.suffix == ".plan" and begins_as_plan(file)
+    return begins_as_plan(file)

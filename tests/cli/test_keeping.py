@@ -574,6 +574,19 @@ def test_a_saved_plan_does_not_bring_back_a_secret_that_was_reverted_after_it(
         assert _merged_request(request, Seen(2, base), now, Conflict("old")).expected_release == 3
 
 
+@pytest.mark.parametrize(("oldest", "is_refused"), [(3, False), (4, True)])
+def test_a_saved_plan_needs_all_releases_after_it(
+    home: Path, oldest: int, *, is_refused: bool
+) -> None:
+    base, mine = (loaded(home, f"services: {{web: {{image: 'web:{tag}'}}}}").app for tag in "12")
+    views = (a_release_view(number, parts=("other",)) for number in range(22, oldest - 1, -1))
+    now = Seen(22, base, releases=tuple(views))
+    request = ApplyRequest(spec=to_message(mine, types_pb2.AppSpec), expected_release=2)
+    refusal = pytest.raises(Conflict, match="at release 22, too far from 2 to compare them")
+    with refusal if is_refused else nullcontext():
+        assert _merged_request(request, Seen(2, base), now, Conflict("old")).expected_release == 22
+
+
 def test_a_name_that_a_tool_has_shared_from_the_start_stays(tmp_path: Path, capsys) -> None:
     shares = "new: {networks: {default: {aliases: [database]}}, "
     text = MOVES.replace(', links: ["TO:database"]', "").replace("new: {", shares)

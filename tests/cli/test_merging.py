@@ -56,6 +56,13 @@ def test_two_renames_of_a_database_do_not_go_together() -> None:
     assert clashes(shop(db), shop(db, pg), shop(db, web())) == []
 
 
+def test_a_successor_does_not_go_together_with_a_database_that_was_scaled_up() -> None:
+    db, pg = (a_service_spec(name, mounts=(a_volume(),)) for name in ("db", "pg"))
+    off = replace(db, replicas=0)
+    assert clashes(shop(off), shop(off, pg), shop(db)) == ["who writes to data"]
+    assert clashes(shop(off), shop(off, pg), shop(off, web())) == []
+
+
 def test_two_programs_may_be_added_to_one_volume_at_the_same_time() -> None:
     app, cron, mail = (
         a_service_spec(name, image=f"{name}:1", mounts=(a_volume(),))

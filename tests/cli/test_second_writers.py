@@ -216,3 +216,9 @@ def test_a_database_without_restarts_has_ended_only_if_it_has_completed(tmp_path
     with pytest.raises(InvalidInput, match="pg takes over rows from db"):
         only_pg(tmp_path, old, replace(down, failed=1))
     assert only_pg(tmp_path, old, replace(down, desired=1, completed=1)) == ["db", "pg"]
+
+
+def test_a_failed_tool_with_the_image_of_the_database_has_ended(tmp_path: Path) -> None:
+    old = {"check": {**DATABASE, "restart": "no", "command": "pg_checksums -c"}}
+    failed = a_service_view("check", running=0, ready=0, failed=1)
+    assert only_pg(tmp_path, old, failed) == ["check", "pg"]

@@ -314,6 +314,7 @@ volumes: {{data: {{driver_opts: {{type: none, o: bind, device: ./own/}}}}}}
 def test_a_saved_plan_is_not_sent_with_a_folder(tmp_path: Path) -> None:
     (tmp_path / "www").mkdir()
     (tmp_path / "www/friday.plan").write_text('{"kind": "orb-plan"}')
+    (tmp_path / "www/plan.out").write_text('{"kind": "orb-plan"}')
     (tmp_path / "www/floor.plan").write_text("{}")
     [web] = loaded(tmp_path, "services: {web: {image: i, volumes: ['./www:/srv:ro']}}").app.services
     assert [one.target for one in web.task.container.files] == ["/srv/floor.plan"]
