@@ -34,6 +34,7 @@ _NAMES_A_GUARD: Final = re.compile(
     r"|vpn|local|protect|guard|crowdsec|bouncer|keycloak|(?<![a-z])(ip|lan|geo)(?![a-z])"
 )
 """Parts of names that show a restriction of access, whatever else they contain: `https-auth`."""
+ENABLE: Final = "traefik.enable"
 _OFF: Final = frozenset({"false", "f", "0"})
 _CADDY: Final = re.compile(r"caddy(_\d+)?(\..+)?")
 _CADDY_GUARD: Final = re.compile(
@@ -73,6 +74,11 @@ class Proxied:
     """Rules without an equivalent in `x-orb.ingress`."""
 
 
+def is_switched_off(labels: Mapping[str, str]) -> bool:
+    """Whether the labels keep Traefik from leading requests to the service."""
+    return any(name.lower() == ENABLE and value.lower() in _OFF for name, value in labels.items())
+
+
 def proxied(
     labels: Mapping[str, str], environment: Mapping[str, str], everybodys: Mapping[str, str]
 ) -> Proxied | None:
@@ -80,9 +86,8 @@ def proxied(
     all services of the app, since any of them may define Traefik's middlewares."""
     labels = {name.lower(): value for name, value in labels.items()}
     if any(name.startswith(_TRAEFIK) for name in labels):
-        is_off = labels.get("traefik.enable", "").lower() in _OFF
         defined = {name.lower(): value for name, value in everybodys.items()}
-        return None if is_off else _of_traefik(labels, defined)
+        return None if is_switched_off(labels) else _of_traefik(labels, defined)
     if any(_CADDY.fullmatch(name) for name in labels):
         return _of_caddy(labels)
     return _of_nginx(environment) if any(map(environment.get, _NGINX)) else None

@@ -10,7 +10,7 @@ from orb.manifest.context import Context
 from orb.manifest.diagnostics import Place, excerpt
 from orb.manifest.emit import quoted
 from orb.manifest.nodes import Node
-from orb.manifest.proxy_labels import TRAEFIK, Proxied, Site, proxied
+from orb.manifest.proxy_labels import TRAEFIK, Proxied, Site, is_switched_off, proxied
 from orb.manifest.proxy_variables import as_written
 from orb.manifest.x_orb import ascii_host
 from orb.spec import AppSpec, Protocol, ServiceSpec
@@ -62,6 +62,7 @@ def note_proxied(app: AppSpec, root: Node, context: Context) -> Mapping[str, Sug
     everybodys = {name: value for one in app.services for name, value in _labels(one).items()}
     own = next(filter(_is_proxy, app.services), None)
     found: dict[str, Suggestion] = {}
+    _warn_of_open_services(app, context)
     for service in app.services:
         ports = service.task.ports
         variables = service.task.container.environment
@@ -85,6 +86,17 @@ def note_proxied(app: AppSpec, root: Node, context: Context) -> Mapping[str, Sug
         if ingress and first is not None and own is None and not said.guards:
             found[service.name] = Suggestion(first, place, ingress, said.unclear, known or {})
     return found
+
+
+def _warn_of_open_services(app: AppSpec, context: Context) -> None:
+    for service in app.services:
+        if service.ingress and is_switched_off(_labels(service)):
+            context.problems.warn(
+                _place(service, context),
+                "`traefik.enable` is off, but `x-orb.ingress` leads requests to this service",
+                "Remove the label, or close the service: `x-orb: {ingress: !reset []}` in an "
+                "override does that.",
+            )
 
 
 def _from_variables(

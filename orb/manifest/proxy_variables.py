@@ -12,11 +12,13 @@ from orb.errors import InvalidInput
 from orb.manifest.context import Context
 from orb.manifest.interpolate import Substitution
 from orb.manifest.nodes import MapNode, Node, Scalar, pairs
+from orb.manifest.proxy_labels import ENABLE
 
 _OF_PROXIES: Final = re.compile(
-    r"traefik\.(.*\.)?(rule|port)|caddy(_\d+)?(\..*(reverse_proxy|handle|route).*)?|VIRTUAL_\w+"
+    r"traefik\.(.*\.)?(rule|port|enable)|"
+    r"caddy(_\d+)?(\..*(reverse_proxy|handle|route).*)?|VIRTUAL_\w+"
 )
-"""The labels and variables that have host names, paths and ports."""
+"""The labels and variables that have host names, paths and ports, or switch them on."""
 _VARIABLE: Final = r"\$\{(?:[^{}]|\{[^{}]*\})*\}|\$\w+"
 _WORD: Final = re.compile(rf"(?:[\w.*-]|{_VARIABLE})+")
 _PATH: Final = re.compile(rf"(?:[\w./-]|{_VARIABLE})+")
@@ -26,8 +28,11 @@ def as_written(
     values: Collection[str], service: str, root: Node, context: Context
 ) -> dict[str, str] | None:
     """Those of the host names, paths and ports that come from variables, each with its text in the
-    file. None if such a text cannot be found, as if one variable has the whole rule."""
+    file. None if such a text cannot be found, as if one variable has the whole rule. Also if a
+    variable switches the service on: an `ingress` would open it in all environments."""
     labels = [*_texts(root, service)]
+    if any(name == ENABLE and context.named.get(one.place) for name, one in labels):
+        return None
     texts = [one for _, one in labels if context.named.get(one.place)]
     passed = (name for name, one in labels if one.value is None and name in context.variables)
     found = {context.variables[name]: f"${{{name}}}" for name in passed}

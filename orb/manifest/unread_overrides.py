@@ -7,7 +7,7 @@ from pathlib import Path
 from orb.manifest.assemble import Assembly, folder_of
 from orb.manifest.context import Context
 from orb.manifest.diagnostics import Place, Problems
-from orb.manifest.files import NAMES, Files, is_stream, overrides
+from orb.manifest.files import NAMES, Files, is_stream, overrides, overrides_of_others
 from orb.manifest.listed_files import real_files
 from orb.manifest.nodes import MapNode
 from orb.spec import AppSpec
@@ -19,7 +19,7 @@ def unread_override(read: Sequence[Path], environment: str, app: AppSpec, contex
     first = read[0]
     is_piped = is_stream(first)
     if not is_piped and (first.name in NAMES or overrides(first, environment, found=False)):
-        return ""
+        return _misnamed(read, environment, app, context)
     usual = (folder_of(first) / name for name in NAMES)
     found = [path for one in usual for path in overrides(one, environment, found=False)]
     if not found or not set(real_files(found)).isdisjoint(real_files(read)):
@@ -34,6 +34,16 @@ def unread_override(read: Sequence[Path], environment: str, app: AppSpec, contex
         f"Add `-f {found[0]}`, unless the manifest has its settings already.",
     )
     return f"{found[0].name} is ignored" if theirs - ours else ""
+
+
+def _misnamed(read: Sequence[Path], environment: str, app: AppSpec, context: Context) -> str:
+    """The same for the override of another usual manifest, as after `orbctl new --from`. It has got
+    its warning already."""
+    others = overrides_of_others(read[0], environment)
+    if not set(real_files(others)).isdisjoint(real_files(read)):
+        return ""
+    ours = {*context.disabled, *(one.name for one in app.services)}
+    return next((f"{path.name} is ignored" for path in others if _services(path) - ours), "")
 
 
 def _services(path: Path) -> set[str]:

@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from orb.manifest import load
 from orb.manifest.proxy_labels import Proxied, Site, proxied
 from orb.traffic import Ingress
 from tests.manifest.loading import loaded, warnings_of
@@ -250,3 +251,16 @@ def test_a_rule_gets_the_port_that_the_proxy_would_choose(tmp_path, says, ports,
     text = f"services: {{web: {{image: i, ports: ['9090:9090'], {says}, {ports}}}}}"
     (warning,) = warnings_of(tmp_path, text)
     assert f"{{ingress: [{{host: a.b{rule}}}]}}" in warning
+
+
+def test_an_ingress_is_not_closed_by_the_label_of_traefik(tmp_path: Path) -> None:
+    base, off, closed = (tmp_path / name for name in ("a.yaml", "b.yaml", "c.yaml"))
+    base.write_text("services: {web: {image: i, expose: [80], x-orb: {ingress: [{host: a.b}]}}}")
+    off.write_text("services: {web: {labels: {traefik.enable: 'false'}}}")
+    closed.write_text("services: {web: {x-orb: {ingress: !reset []}}}")
+
+    assert [one.message for one in load([base, off], environment={}).warnings] == [
+        "`traefik.enable` is off, but `x-orb.ingress` leads requests to this service"
+    ]
+    found = load([base, off, closed], environment={})
+    assert (found.warnings, found.app.services[0].ingress) == ((), ())

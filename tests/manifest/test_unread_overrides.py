@@ -35,3 +35,18 @@ def test_it_gets_a_warning(tmp_path, monkeypatch, files, text, environment, expe
     )
     found = load([*map(Path, files)], environment={}, target_environment=environment)
     assert ([one.message for one in found.warnings], found.why_partial) == expected
+
+
+@pytest.mark.parametrize(
+    ("files", "text", "expected"),
+    [
+        (["orb.yaml"], WEB, PARTIAL),
+        (["orb.yaml"], BOTH, ""),
+        (["orb.yaml", "compose.prod.yaml"], WEB, ""),
+    ],
+)
+def test_an_imported_manifest_may_lack_its_services(tmp_path, files, text, expected):
+    (tmp_path / "orb.yaml").write_text(text)
+    (tmp_path / "compose.prod.yaml").write_text("services: {backup: {image: i}}")
+    found = load([tmp_path / one for one in files], environment={}, target_environment="prod")
+    assert found.why_partial == expected
