@@ -218,6 +218,19 @@ def _import(source: Path, path: Path, loaded: Loaded) -> None:
     services = count(len(loaded.app.services), "service")
     note(f"{services}, {count(len(remarks), 'remark')}: see the lines with `# orb:` in {path}.")
     _note_unread(source, path)
+    _note_environments(source, path)
+
+
+def _note_environments(source: Path, path: Path) -> None:
+    """Name the overrides of environments, which are found by the name of the manifest."""
+    from orb.manifest.files import NAMES
+
+    is_renamed = source.name in NAMES and path.stem != source.stem
+    for other in sorted(source.parent.glob(f"{source.stem}.*.y*ml")) if is_renamed else ():
+        environment = other.stem.removeprefix(f"{source.stem}.")
+        copy = path.with_name(f"{path.stem}.{environment}{path.suffix}")
+        if environment not in {"override", "default"} and not copy.exists() and other != path:
+            note(f"{other} is ignored now: copy it to {copy} if it is for `-e {environment}`.")
 
 
 def _note_unread(source: Path, path: Path) -> None:
@@ -298,13 +311,17 @@ def config(
 
 def _in_full(loaded: Loaded, environment: str) -> str:
     from cli.origin import project_of
-    from orb.manifest.overridden import overridden
+    from orb.manifest.assemble import folder_of
+    from orb.manifest.overridden import overridden, read_again
     from orb.manifest.render import Provenance, render
 
     app, given, builds = loaded.app, loaded.given, loaded.builds
-    names = overridden(app.name, given, builds.values(), os.environ, environment)
+    used, folders = (
+        read_again(app.name, given, builds.values()),
+        (Path(), folder_of(loaded.files[0])),
+    )
     origin, links = project_of(loaded, takes_over=False).origin, loaded.unselected_links
-    came = Provenance(origin, dict.fromkeys(names, str(Path.cwd())))
+    came = Provenance(origin, overridden(used, folders, os.environ, environment))
     return render(app, given, builds, loaded.unselected, links, provenance=came)
 
 

@@ -64,8 +64,8 @@ class Context:
     """For each unselected service, its linked services with their additional names."""
     origin: str = ""
     """The project whose folder had named the app before `orbctl config` wrote that name."""
-    overridden: dict[str, tuple[str, Place]] = field(default_factory=dict)
-    """The variables that `orbctl config` did not take from `.env`, with the folder of that file."""
+    overridden: dict[str, tuple[list[str], Place]] = field(default_factory=dict)
+    """The variables that `orbctl config` did not take from `.env`, with the folders of these."""
     named: dict[Place, set[str]] = field(default_factory=dict)
     """The variables that each text has asked for."""
     own_file: Path | None = None

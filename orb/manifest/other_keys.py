@@ -242,7 +242,7 @@ X_ORB_TOP: Final[Table] = table(
     honoured("links", "the `links` of each `unselected` service: the names that they give stay"),
     honoured("origins", "the project of an app that was named after its folder"),
     honoured("not_sent", "bound paths that were relative: they may not replace sent files"),
-    honoured("overridden", "variables that may not come from the `.env` of the given folder"),
+    honoured("overridden", "variables that may not come from the `.env` of the given folders"),
 )
 
 NOT_ACTIVE_YET: Final = "not active yet"

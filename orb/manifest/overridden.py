@@ -4,11 +4,12 @@ The output has only the variable of a secret, and COMPOSE_PROJECT_NAME wins over
 second command reads both again, but without the options and variables of the first.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from orb.contents import FileKind
 from orb.manifest.build_spec import BuildSpec
 from orb.manifest.contents import Given
 from orb.manifest.context import Context
@@ -20,44 +21,68 @@ _NAME: Final = "COMPOSE_PROJECT_NAME"
 _FILES: Final = "COMPOSE_ENV_FILES"
 
 
-def overridden(
-    app: str,
-    given: Given,
-    builds: Iterable[BuildSpec],
-    environment: Mapping[str, str],
-    target_environment: str,
-) -> list[str]:
-    """The variables that are read again, and have another value in `.env` of the current folder."""
-    used = {_NAME: app}
-    for key, source in given.sources.items():
-        if source.variable:
-            used[source.variable] = given.contents[given.digests[key]].decode(
-                errors="surrogateescape"
-            )
+def read_again(app: str, given: Given, builds: Iterable[BuildSpec]) -> dict[str, str]:
+    """The variables that loading the output reads, with their present values."""
+    used = {
+        source.variable: given.contents[given.digests[key]].decode(errors="surrogateescape")
+        for key, source in given.sources.items()
+        if source.variable and key[0] is FileKind.SECRET
+    }
     secrets = (secret for build in builds for secret in build.secrets)
     used |= {one.variable: one.value for one in secrets if one.variable and one.value is not None}
+    return {**used, _NAME: app}
+
+
+def overridden(
+    used: Mapping[str, str],
+    folders: Iterable[Path],
+    environment: Mapping[str, str],
+    target_environment: str,
+) -> dict[str, list[str]]:
+    """The variables for which `.env` alone gives other values than those *used*, each with the
+    folders of these files."""
+    found: dict[str, list[str]] = {}
+    for folder in dict.fromkeys(one.resolve() for one in folders):
+        for name in sorted({*_overridden_in(folder, used, environment, target_environment)}):
+            found.setdefault(name, []).append(str(folder))
+    return found
+
+
+def _overridden_in(
+    folder: Path, used: Mapping[str, str], environment: Mapping[str, str], target_environment: str
+) -> Iterator[str]:
+    """Also the variables of the process from which `.env` builds a secret."""
+    files = Files(problems := Problems())
+
+    def differing(variables: Mapping[str, str]) -> set[str]:
+        usual = read_variables((folder,), target_environment, variables, files, problems)
+        usual[_NAME] = usual.get(_NAME) or used[_NAME]
+        return {name for name, value in used.items() if usual.get(name, value) != value}
+
     others = {name: one for name, one in environment.items() if name not in {*used, _FILES}}
-    problems = Problems()
-    usual = read_variables((Path(),), target_environment, others, Files(problems), problems)
-    if not usual.get(_NAME):
-        del used[_NAME]
-    return sorted(name for name, value in used.items() if usual.get(name, value) != value)
+    direct, alone = differing(others), differing({})
+    yield from direct | (alone & {_NAME})
+    if built := alone - direct - {_NAME}:
+        for name in others:
+            if built & differing({key: one for key, one in others.items() if key != name}):
+                yield name
 
 
 def refuse_other_values(
     context: Context, environment: Mapping[str, str], *, keeps_name: bool
 ) -> None:
-    """Add an error for each such variable that comes from that `.env` now. *keeps_name*: the
+    """Add an error for each such variable that only that `.env` decides now. *keeps_name*: the
     app has the written name, or that of an option."""
-    for name, (folder, place) in context.overridden.items():
-        if name in environment or environment.get(_FILES) or (name == _NAME and keeps_name):
+    for name, (folders, place) in context.overridden.items():
+        is_chosen = keeps_name if name == _NAME else environment.get(_FILES)
+        if is_chosen or name in environment:
             continue
-        if name in context.variables and _is_same(folder, context.folder):
-            option = "-p or --env-file" if name == _NAME else "--env-file"
+        if any(_is_same(folder, context.folder) for folder in folders):
+            remedy = "Give it the same variable or --env-file; `--env-file .env` accepts that file."
             context.problems.error(
                 place,
-                f"{name} would come from `.env`, but `config` has overridden that value",
-                f"Give this command the same variable, or the same {option}.",
+                f"`config` has overridden {name}, but this command has only its files",
+                "Name the app with -p." if name == _NAME else remedy,
             )
 
 

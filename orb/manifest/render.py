@@ -31,8 +31,8 @@ class Provenance:
 
     origin: str = ""
     """The project whose folder has named it; empty: a user has."""
-    overridden: Mapping[str, str] = field(default_factory=dict)
-    """The variables whose value in `.env` was not used, with the folder of that file."""
+    overridden: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    """The variables whose value in `.env` was not used, with the folders of these files."""
 
 
 def render(
@@ -80,7 +80,7 @@ def render(
                 **_left_out(app, unselected, links or {}),
                 "origins": {app.name: text(came.origin)} if came.origin else {},
                 "not_sent": [text(path) for path in sorted(given.not_sent if given else ())],
-                "overridden": pairs(came.overridden),
+                "overridden": {name: [*map(text, its)] for name, its in came.overridden.items()},
             }
         ),
     }

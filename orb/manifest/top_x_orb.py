@@ -30,8 +30,9 @@ def read_top_x_orb(entry: Entry | None, context: Context) -> dict[str, Place]:
         context.unselected_links[name] = link_names(links.node)
     if origin := named("origins").get(context.app):
         context.origin = values.text(origin.node, "`origins`") or ""
-    for name, folder in named("overridden").items():
-        context.overridden[name] = values.text(folder.node, "`overridden`") or "", folder.key_place
+    for name, inner in named("overridden").items():
+        folders = [folder for folder, _ in values.texts(inner.node, "`overridden`")]
+        context.overridden[name] = folders, inner.key_place
     if not context.here:
         context.given.not_sent.update(listed("not_sent"))
     context.awaited = frozenset(listed("awaited"))

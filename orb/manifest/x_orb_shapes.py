@@ -198,7 +198,7 @@ _TOP: Final[dict[str, Shape]] = {
     "links": Named(Each(Text())),
     "origins": Named(Text()),
     "not_sent": Each(Text()),
-    "overridden": Named(Text()),
+    "overridden": Named(Each(Text())),
 }
 
 

@@ -404,3 +404,21 @@ def test_a_compose_file_that_the_new_one_hides_is_named(folder: Path) -> None:
         "warning: Orb and Compose now ignore docker-compose.yml",
         "  → to deploy that file instead, delete compose.yaml",
     ]
+
+
+def test_the_override_of_an_environment_is_named(folder: Path) -> None:
+    for name in ("docker-compose.yml", "docker-compose.prod.yml"):
+        (folder / name).write_text("services: {web: {image: i}}")
+    assert orbctl("--from", "docker-compose.yml").stderr.splitlines()[1:] == [
+        "docker-compose.prod.yml is ignored now: copy it to orb.prod.yaml if it is for `-e prod`."
+    ]
+
+
+def test_a_service_that_a_variable_switches_on_gets_no_ingress(folder: Path) -> None:
+    (folder / "old.yaml").write_text(
+        "services:\n  admin:\n    image: i\n    expose: [80]\n    labels:\n"
+        "      - traefik.enable=${OPEN:-true}\n"
+        "      - traefik.http.routers.a.rule=Host(`a.example`)\n"
+    )
+    assert orbctl("--from", "old.yaml").exit_code == 0
+    assert load([folder / "orb.yaml"], environment={}).app.services[0].ingress == ()

@@ -48,7 +48,7 @@ def test_a_secret_does_not_get_the_value_that_was_overridden(orbctl, monkeypatch
         monkeypatch.setenv("PW", "live")
     path = printed(orbctl, MANIFEST, *(("--env-file", "prod.env") if by_file else ()))
 
-    with pytest.raises(ManifestError, match=r"PW would come from `\.env`, but `config` has over"):
+    with pytest.raises(ManifestError, match="`config` has overridden PW, but"):
         load([path], environment={})
     assert "live" not in path.read_text()
     for environment in ({"PW": "live"}, {"COMPOSE_ENV_FILES": "prod.env"}):
@@ -72,8 +72,43 @@ def test_a_preview_does_not_become_the_app_that_the_variables_name(orbctl) -> No
     Path(".env").write_text("COMPOSE_PROJECT_NAME=live")
     path = printed(orbctl, "services: {web: {image: i}}", "-p", "preview")
 
-    with pytest.raises(ManifestError, match=r"COMPOSE_PROJECT_NAME would come from `\.env`"):
-        load([path], environment={})
+    for environment in ({}, {"COMPOSE_ENV_FILES": ".env"}):
+        with pytest.raises(ManifestError, match="has overridden COMPOSE_PROJECT_NAME"):
+            load([path], environment=environment)
     assert load([path], environment={}, project_name="preview").app.name == "preview"
     Path(".env").unlink()
     assert load([path], environment={}).app.name == "preview"
+
+
+@pytest.mark.parametrize(
+    ("dotenv", "named"),
+    [
+        ("PW=a\nCOMPOSE_PROJECT_NAME=shop-${STAGE:-live}", "COMPOSE_PROJECT_NAME"),
+        ("STAGE=live\nPW=of-${STAGE}", "STAGE"),
+    ],
+)
+def test_a_value_may_be_built_from_an_overridden_one(orbctl, monkeypatch, dotenv, named) -> None:
+    Path(".env").write_text(dotenv)
+    monkeypatch.setenv("STAGE", "preview")
+    path = printed(orbctl, MANIFEST)
+
+    with pytest.raises(ManifestError, match=f"has overridden {named}, but"):
+        load([path], environment={})
+    same = {"STAGE": "preview"}
+    assert load([path], environment=same).app == load([Path()], environment=same).app
+
+
+def test_the_folder_of_the_manifest_counts_too(orbctl) -> None:
+    Path("deploy").mkdir()
+    for name, text in (("compose.yaml", MANIFEST), (".env", "PW=dev"), ("prod.env", "PW=live")):
+        Path("deploy", name).write_text(text)
+    path = printed(orbctl, "", "-f", "deploy/compose.yaml", "--env-file", "deploy/prod.env")
+    with pytest.raises(ManifestError, match="has overridden PW, but"):
+        load([path.rename("deploy/printed.yaml")], environment={})
+
+
+def test_a_config_is_not_read_again(orbctl, monkeypatch) -> None:
+    Path(".env").write_text("PW=dev")
+    monkeypatch.setenv("PW", "live")
+    path = printed(orbctl, MANIFEST.replace("secrets", "configs"))
+    assert load([path], environment={}).contents == (b"live",)

@@ -409,7 +409,7 @@ x-orb: unselected: [a]
 x-orb: awaited: [web]
 x-orb: origins: {shop: elsewhere}
 x-orb: not_sent: [/srv/a]
-x-orb: overridden: {OF_FILE: FOLDER}
+x-orb: overridden: {OF_FILE: [FOLDER]}
 x-orb: links: {a: ['web:www']}
 """
 FILES = {
