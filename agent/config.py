@@ -115,8 +115,8 @@ class AgentConfig:
     )
     proxy: ProxyKind = option(
         choice(ProxyKind),
-        "auto uses HAProxy if it is installed; off disables published ports and service "
-        "names on this machine",
+        "auto uses HAProxy if it is installed; off disables published ports, service "
+        "names and encrypted connections on this machine",
         default=ProxyKind.AUTO,
     )
     proxy_address: str = option(

@@ -123,8 +123,8 @@ class ServerConfig:
         Kind(f"NETWORK|{OFF}", lambda text: container_network(str(text))),
         "give nodes blocks of this network for their containers, which nothing else may use; the "
         f"cluster agrees on it, so say the same on all servers; {OFF}: nodes choose addresses by "
-        f"themselves; default: as agreed, at first {NETWORKS[0]} or another one if nodes reach "
-        "that already",
+        "themselves, and new ones have no encrypted connections; default: as agreed, at first "
+        f"{NETWORKS[0]} or another one if nodes reach that already",
         default="",
     )
     container_block: int = option(

@@ -4,6 +4,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 
 from controlplane.api.look import Look
+from controlplane.dispatcher.outside_mesh import WITHOUT_PROXY, is_without_proxy
 from controlplane.reconcilers.blocks import left_out, routes_all
 from controlplane.state.tables import Node, State
 from orb.address_blocks import AUTO, OFF, effective_way, span_of
@@ -15,6 +16,10 @@ NAMED_MAX = 3
 OWN_RANGES = (
     "`container-ranges` of the agent keeps it out, so its calls to other nodes are not encrypted: "
     "remove that option, and restart the agent and the services there"
+)
+NETWORK_OFF = (
+    "`container-network` of the servers is off, so its calls to other nodes are not encrypted: "
+    "name a network on all servers, and restart the services there"
 )
 
 
@@ -46,8 +51,8 @@ def mesh_of(look: Look, node: Node, peers_max: int | None = None) -> MeshView | 
 def why_without_blocks(state: State, node: Node) -> str:
     """Why a node has no address block although it needs one; empty if it has one or needs none."""
     network = state.container_network
-    if _has_own_ranges(node):
-        return OWN_RANGES if state.container_way else ""
+    if why := "" if node.blocks else _option_against(state, node):
+        return why
     if node.blocks or not node.facts.blocks:
         return ""
     if network == OFF:
@@ -58,11 +63,19 @@ def why_without_blocks(state: State, node: Node) -> str:
     return f"no block of {network} is free: {remedy}" if network else ""
 
 
-def _has_own_ranges(node: Node) -> bool:
-    """Every other agent since 0.2 with an engine and a proxy asks for a block when it starts."""
+def _option_against(state: State, node: Node) -> str:
+    """The option that keeps a node out of the mesh; empty: none. Every other agent since 0.2 with
+    an engine asks for a block when it starts, and gets one if it can."""
     facts = node.facts
-    may_ask = facts.runtime == "docker" and bool(facts.machine and facts.proxy)
-    return may_ask and not (facts.blocks or node.blocks)
+    if not (state.container_way and facts.runtime == "docker" and facts.machine):
+        return ""
+    if is_without_proxy(facts):
+        return WITHOUT_PROXY
+    if node.blocks:
+        return ""
+    if not facts.blocks:
+        return OWN_RANGES
+    return NETWORK_OFF if state.container_network == OFF else ""
 
 
 def problems(look: Look) -> Iterator[str]:
@@ -93,11 +106,9 @@ def _troubles(state: State, seen: Mapping[NodeName, MeshView | None]) -> dict[st
     troubles: dict[str, list[str]] = {}
     without = {node.name: why_without_blocks(state, node) for node in left_out(state)}
     for name, view in sorted(seen.items()):
-        if view is not None and (trouble := view.trouble or without.get(name)):
+        reported = "" if view is None else view.trouble or without.get(name)
+        if trouble := _option_against(state, state.nodes[name]) or reported:
             troubles.setdefault(trouble, []).append(name)
-    if state.container_way:  # such a node is told nothing of it, and so reports nothing
-        for node in filter(_has_own_ranges, map(state.nodes.__getitem__, sorted(seen))):
-            troubles.setdefault(OWN_RANGES, []).append(node.name)
     return troubles
 
 

@@ -22,6 +22,7 @@ from controlplane.dispatcher.mesh import Mesh
 from controlplane.dispatcher.mesh_sender import MeshSender
 from controlplane.dispatcher.messages import Encoder
 from controlplane.dispatcher.node_addresses import NodeAddresses
+from controlplane.dispatcher.outside_mesh import FIRST_RELEASE, WITHOUT_PROXY, is_without_proxy
 from controlplane.dispatcher.relays import Relays
 from controlplane.dispatcher.replaced_machines import ended_tasks, lost_volumes, paths_in_doubt
 from controlplane.dispatcher.sessions import Session, Sessions
@@ -171,7 +172,9 @@ class Dispatcher:
         ended = ended_tasks(self.state, facts.name, claim, reports)
         self.facts(session, facts)
         if session.is_first_release:
-            self.mesh.withdraw(facts.name)
+            self.mesh.withdraw(facts.name, FIRST_RELEASE)
+        elif is_without_proxy(facts):
+            self.mesh.withdraw(facts.name, WITHOUT_PROXY)
         await self._collector.report(facts.name, ended)
         return session
 

@@ -26,7 +26,6 @@ CHANGES_MAX: Final = 100
 NODES_TOLD_OF_SUSPECTS_MAX: Final = 100
 """Larger clusters hear of a suspect node only if it stays so. The cost grows with the square of the
 size, and an overloaded leader finds many nodes suspect."""
-FIRST_RELEASE: Final = "the agent runs Orb 0.1, so proxies forward connections: upgrade it"
 
 _Messages = Iterable[bytes]
 
@@ -179,12 +178,12 @@ class Mesh:
         self._note_networks(node, known, old, part)
         return self.version != before
 
-    def withdraw(self, node: NodeName) -> None:
-        """Replace the report of a node whose agent is of the first release and sends none. If it
-        has blocks, a newer agent ran there, whose report the other nodes would keep for ever."""
+    def withdraw(self, node: NodeName, why: str) -> None:
+        """Replace the report of a node whose agent sends none. If it has blocks, another agent ran
+        there, whose report the other nodes would keep for ever."""
         stored = self._state.nodes.get(node)
         if stored is not None and stored.blocks:
-            self.heard(node, pb.MeshPart(trouble=FIRST_RELEASE))
+            self.heard(node, pb.MeshPart(trouble=why))
 
     def _keep_early(self, node: NodeName, part: pb.MeshPart) -> None:
         if not part.same:

@@ -11,6 +11,7 @@ from controlplane.api.look import Filter
 from controlplane.api.mesh import mesh_of, problems
 from controlplane.api.nodes import nodes
 from controlplane.dispatcher.mesh import Mesh
+from controlplane.dispatcher.outside_mesh import WITHOUT_PROXY
 from orb.ids import NodeName
 from orb.v1 import agent_pb2 as pb
 from tests.api.looks import a_look, a_member, an_agreement
@@ -184,25 +185,42 @@ def test_a_missing_conntrack_is_described_but_is_no_problem():
 
 
 @pytest.mark.parametrize(
-    ("way", "facts", "is_named"),
+    ("way", "network", "facts", "why"),
     [
-        ("auto", {}, True),
-        ("", {}, False),
-        ("auto", {"runtime": "process"}, False),
-        ("auto", {"machine": ""}, False),
-        ("auto", {"proxy": ""}, False),
+        ("auto", "10.9.0.0/16", {}, mesh_views.OWN_RANGES),
+        ("auto", "10.9.0.0/16", {"proxy": ""}, WITHOUT_PROXY),
+        ("auto", "off", {"blocks": 1}, mesh_views.NETWORK_OFF),
+        ("", "10.9.0.0/16", {}, ""),
+        ("auto", "10.9.0.0/16", {"runtime": "process"}, ""),
+        ("auto", "10.9.0.0/16", {"machine": ""}, ""),
     ],
-    ids=["own ranges", "no mesh", "processes", "first release", "no proxy"],
+    ids=["own ranges", "no proxy", "no network", "no mesh", "processes", "first release"],
 )
-def test_a_node_that_asks_for_no_block_is_named(way, facts, is_named) -> None:
+def test_a_node_that_an_option_keeps_out_is_named(way, network, facts, why) -> None:
     first, own = replace(a_node("n1"), blocks=("10.9.0.0/26",)), a_node("n2")
     usual = {"runtime": "docker", "machine": "a-b", "proxy": "haproxy 2.6.12"}
     state = a_state_with(first, replace(own, facts=replace(own.facts, **usual | facts)))
-    state.container_way, state.container_network = way, "10.9.0.0/16"
+    state.container_way, state.container_network = way, network
     mesh = Mesh(state)
     mesh.heard(first.name, pb.MeshPart(mtu=1420))
 
-    why = mesh_views.OWN_RANGES * is_named
     told = list(problems(replace(a_look(state), mesh=mesh)))
-    assert told == [f"the container network of n2: {why}; {EFFECT}"] * is_named
+    assert told == ([f"the container network of n2: {why}; {EFFECT}"] if why else [])
     assert mesh_views.why_without_blocks(state, state.nodes[own.name]) == why
+
+
+@pytest.mark.parametrize(("blocks", "endpoint"), [(0, ""), (1, "10.0.0.1")])
+def test_an_agent_without_its_proxy_takes_its_node_out(tmp_path, blocks, endpoint) -> None:
+    n1, facts = NodeName("n1"), {"runtime": "docker", "machine": "a-b", "proxy": ""}
+
+    async def story(served: Serving) -> str:
+        mesh, before = served.server._dispatcher.mesh, Agent(served, blocks=1, **facts)
+        await before.connect()
+        await until(lambda: n1 in served.state.nodes and bool(served.state.nodes[n1].blocks))
+        mesh.heard(n1, pb.MeshPart(endpoint="10.0.0.1", key="key"))
+        before.call.cancel()
+        await until(lambda: n1 not in served.server._dispatcher.sessions)
+        await Agent(served, blocks=blocks, **facts).connect()
+        return mesh.part_of(n1).endpoint
+
+    assert serve(tmp_path, story) == endpoint
