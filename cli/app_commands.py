@@ -4,13 +4,13 @@ from typing import TYPE_CHECKING, cast
 
 import click
 
+from cli.app_here import app_of_this_folder
 from cli.apply import announce, release_option, report_and_wait, wait_for_release
 from cli.completion import complete_name
 from cli.down_nodes import warning_of_unreached_nodes
 from cli.formatting import count
 from cli.namesakes import note_deletion_of_namesake
 from cli.naming import (
-    app_of_this_folder,
     find_app,
     find_service,
     from_here,

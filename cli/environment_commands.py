@@ -71,6 +71,12 @@ def _permissions(words: tuple[str, ...]) -> tuple[str, ...]:
 def _set(
     scope: Scope, environment: str, allow: tuple[str, ...] = (), deny: tuple[str, ...] = ()
 ) -> None:
+    if environment in KNOWN and scope.environment_name not in {None, environment}:
+        raise InvalidInput(
+            f"{environment!r} would be the environment here, because -e has no effect",
+            remedy=f"write {scope.environment_name} before the permissions",
+        )
+
     async def work(client: Client) -> tuple[bool, tuple[str, ...], bool]:
         changed, allowed = await client.set_trust(environment, allow, deny)
         is_used = True

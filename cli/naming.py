@@ -4,9 +4,11 @@ import re
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from cli.app_here import APPS_SHOWN, if_readable, of_manifest, running_app_here
 from cli.asked_app import asked_app
 from cli.container_names import services_called
 from cli.queries import Query
+from cli.screen import note
 from orb.errors import Conflict, InvalidInput, NotFound, OrbError
 from orb.spec import DEFAULT_ENVIRONMENT
 
@@ -23,8 +25,6 @@ _WITH_SLASHES: Final = frozenset({"configs", "secrets", "certificates"})
 """Kinds whose names do not consist of apps and services."""
 COUNT_MAX: Final = 999_999_999
 """The largest accepted release, replica or count."""
-
-APPS_SHOWN: Final = 10
 
 _CONTAINER: Final = re.compile(r"[^/]+[-_][^/]+[-_.][0-9]+")
 """What the name of a container looks like in Compose and Swarm."""
@@ -90,20 +90,34 @@ class Target(NamedTuple):
     service: str = ""
 
 
+def _with_whole_app(name: str) -> str:
+    """Raises InvalidInput for `.web`, as after `"$APP.web"`: it would select any app."""
+    if name.startswith("."):
+        raise InvalidInput(f"{name!r} lacks the name of its app", remedy=f"write APP{name}")
+    return dotted(name)
+
+
 async def find_app(
-    client: Client, environment: str, name: str, *, changes: bool = False, strict: bool = True
+    client: Client,
+    environment: str,
+    name: str,
+    *,
+    changes: bool = False,
+    strict: bool = True,
+    for_service: str = "write {} for the service",
 ) -> Target:
     """The app with that name, or with a service of that name. Raises NotFound, InvalidInput. With
     *changes* it raises Conflict for the app of another project, unless that app is named. A command
-    that only shows the app, and whose exit code does not judge it, need not be *strict*."""
-    name = dotted(name)
+    that only shows the app, and whose exit code does not judge it, need not be *strict*.
+    *for_service* is as in `refuse_service_of_here`."""
+    name = _with_whole_app(name)
     views = await client.services(Query(kind="services", environment=environment))
     apps = sorted({view.app for view in views})
     if name in apps:
-        await refuse_service_of_here(client, environment, name, "write {} for the service")
+        await refuse_service_of_here(client, environment, name, for_service)
         return Target(name)
     if not name:
-        here = _of_this_folder(apps, environment)
+        here = running_app_here(apps, environment)
         if here is not None and changes:
             await _refuse_unless_copy(client, environment, here)
         return Target(_only_app(apps, environment, strict=strict) if here is None else here.app)
@@ -139,11 +153,21 @@ async def refuse_other_project(
 
 async def _refuse_service_of_other_project(client: Client, environment: str, meant: Target) -> None:
     """Raises Conflict if only the name of this folder leads to the app of the service, and
-    NotFound if COMPOSE_PROJECT_NAME names another one."""
-    if (here := _of_manifest(environment)) is None:
-        asked_app([meant.app], environment, meant.service)
-    elif here.app == meant.app:
+    NotFound if COMPOSE_PROJECT_NAME names another one, or if the app here has the service's name.
+    Says so if the service is not of the app here."""
+    here, full = of_manifest(environment), ".".join(meant)
+    if here is not None and here.app == meant.app:
         await _refuse_unless_copy(client, environment, here, meant.service)
+        return
+    asked_app([meant.app], environment, meant.service)
+    if here is not None and here.app == meant.service:
+        raise NotFound(
+            f"{here.app!r} is the app of the manifest here, but would mean {full} in the "
+            f"environment {environment!r}",
+            remedy=f"another environment is -e ENV; write {full} for the service of {meant.app}",
+        )
+    if here is not None:
+        note(f"this concerns {full}: {here.app}, whose manifest is here, has no such service")
 
 
 async def _refuse_unless_copy(
@@ -154,17 +178,6 @@ async def _refuse_unless_copy(
     views = await client.services(Query(kind="services", environment=environment, app=here.app))
     if not here.services.issuperset(view.name for view in views):
         await refuse_other_project(client, environment, here, service)
-
-
-def app_of_this_folder(environment: str) -> Declared:
-    """The app in the manifest of this folder. Raises InvalidInput if there is none, and
-    ManifestError if it cannot be determined."""
-    if (here := _of_manifest(environment)) is None:
-        raise InvalidInput(
-            "this folder has no manifest that says which app is meant",
-            remedy="name the app; `orbctl get services` lists them",
-        )
-    return here
 
 
 async def find_service(client: Client, environment: str, name: str) -> ServiceView:
@@ -190,9 +203,10 @@ async def refuse_service_of_here(
 ) -> None:
     """Raises InvalidInput if the name is both an app and a service of the manifest here: the whole
     app would be restarted, undone or deleted. *for_service* is the remedy, with `{}` for its full
-    name. The manifest may also run only under that name, after `apply -p`."""
+    name, or `{app}` and `{service}`. The manifest may also run only under that name, after
+    `apply -p`."""
     try:
-        here = _of_manifest(environment)
+        here = of_manifest(environment)
     except OrbError:  # without a readable manifest, the name means the app
         return
     if here is None or here.app == name or name not in here.services:
@@ -203,7 +217,8 @@ async def refuse_service_of_here(
         raise InvalidInput(
             f"{name!r} may be the app {name}, or the service {name} of {here.app}, whose manifest "
             "is here",
-            remedy=for_service.format(f"{here.app}.{name}") + "; for the app, leave this folder",
+            remedy=for_service.format(f"{here.app}.{name}", app=here.app, service=name)
+            + "; for the app, leave this folder",
         )
 
 
@@ -215,7 +230,7 @@ async def from_here(client: Client, environment: str, name: str, *, changes: boo
     name = await of_container_name(client, environment, name, changes=changes)
     if _CONTAINER.fullmatch(name):
         name = await _replica_of_container(client, environment, name)
-    name = dotted(name)
+    name = _with_whole_app(name) if changes else dotted(name)
     service = name.partition("/")[0]
     if "." in service:
         return name
@@ -242,7 +257,7 @@ async def of_container_name(
     environment = environment or DEFAULT_ENVIRONMENT
     services = sorted({Target(view.app, view.name) for view in found})
     first = ".".join(services[0])
-    if (here := _if_readable(environment, own, first, changes=changes)) is not None:
+    if (here := if_readable(environment, own, first, changes=changes)) is not None:
         if mine := [one for one in services if one.app == here.app]:
             services = mine
         elif own in {here.app, *here.services}:
@@ -291,7 +306,7 @@ def _choose_app(apps: list[str], service: str, environment: str, *, changes: boo
     """The app of *apps* that is meant: that of the manifest here, else the only one; empty if
     ambiguous. Raises NotFound if the manifest declares the service in another app, so that a
     command does not affect the wrong one."""
-    here = _if_readable(environment, service, f"{apps[0]}.{service}", changes=changes)
+    here = if_readable(environment, service, f"{apps[0]}.{service}", changes=changes)
     if here is None and (asked := asked_app(apps, environment, service, strict=changes)):
         return asked
     if here is not None and here.app in apps:
@@ -306,68 +321,6 @@ def _choose_app(apps: list[str], service: str, environment: str, *, changes: boo
             ),
         )
     return apps[0] if len(apps) == 1 else ""
-
-
-def _if_readable(environment: str, name: str, full: str, *, changes: bool) -> Declared | None:
-    """Like `_of_manifest`, but only a command that *changes* *name* needs a readable manifest."""
-    try:
-        return _of_manifest(environment)
-    except OrbError as error:
-        if changes:
-            raise InvalidInput(
-                f"{name!r} may be that of the manifest here, which cannot be read: {error.message}",
-                remedy=f"correct it, or write {full}",
-            ) from None
-        return None
-
-
-def _of_manifest(environment: str) -> Declared | None:
-    """What the manifest in this folder declares, even if it has errors; None if there is none.
-    Raises OrbError if it cannot be determined."""
-    from orb.manifest import ManifestError
-
-    try:
-        return _declared_here(environment)
-    except ManifestError as error:
-        if error.declared is None:
-            raise
-        return error.declared
-
-
-def _declared_here(environment: str) -> Declared | None:
-    """What the manifest in this folder declares; None if there is none. Raises ManifestError."""
-    import os
-
-    from orb import manifest
-
-    try:
-        found = manifest.load((), environment=os.environ, target_environment=environment)
-    except manifest.NoManifest:
-        return None
-    names = (service.name for service in found.app.services)
-    return manifest.Declared(
-        found.app.name, frozenset((*names, *found.unselected)), found.named_after
-    )
-
-
-def _of_this_folder(apps: list[str], environment: str) -> Declared | None:
-    """The app of the manifest here; None if there is none. Raises NotFound if the cluster does not
-    have it, and ManifestError if it cannot be determined."""
-    from orb.manifest import ManifestError
-
-    try:
-        declared = _declared_here(environment)
-    except ManifestError as error:
-        if error.declared is None or error.declared.app not in apps:
-            raise
-        declared = error.declared
-    if declared is not None and declared.app not in apps:
-        raise NotFound(
-            f"the app {declared.app!r} of the manifest in this folder is not in the environment "
-            f"{environment!r}",
-            remedy=f"name one of these apps: {', '.join(apps[:APPS_SHOWN])}" if apps else "",
-        )
-    return declared
 
 
 def _only_app(apps: list[str], environment: str, *, strict: bool) -> str:

@@ -18,9 +18,15 @@ from cli.plan import show
 from cli.queries import Query, Unsupported
 from cli.reasons import reason_option
 from cli.rollout import check_expected
-from cli.scope import Scope, timeout_option, with_scope
+from cli.scope import Scope, confirm, timeout_option, with_scope
 from cli.screen import note
-from cli.side_effects import ask_or_warn_of, what_is_scaled_back, what_resumes, what_runs_again
+from cli.side_effects import (
+    ask_or_warn_of,
+    sees_questions,
+    what_is_scaled_back,
+    what_resumes,
+    what_runs_again,
+)
 from cli.undo_questions import Target, ask_or_warn, refuse_after_failed_apply, target_of
 from orb.errors import Conflict, InvalidInput, NotFound, OrbError
 
@@ -105,7 +111,7 @@ def undo(
         check_expected(target.current, expected)
     elif number is None:
         refuse_after_failed_apply(target, failed, place_of(scope))
-    ask_or_warn(target, number, yes=yes, with_secrets=with_secrets)
+    _ask(target, names, number, yes=yes, with_secrets=with_secrets)
 
     async def work(client: Client) -> None:
         seconds = None if detach else timeout
@@ -126,6 +132,15 @@ def undo(
         await report_and_wait(client, environment, [applied], seconds, output)
 
     scope.run(work)
+
+
+def _ask(
+    target: Target, names: tuple[str, ...], number: int | None, *, yes: bool, with_secrets: bool
+) -> None:
+    """Ask if a service stands for its whole app, and about what has just happened."""
+    if len(names) == 1 and names[0] != target.app and sees_questions():
+        confirm(f"This undoes all of {target.app}, not only {names[0]}.", yes=yes)
+    ask_or_warn(target, number, yes=yes, with_secrets=with_secrets)
 
 
 async def _mind_finished_work(
@@ -236,7 +251,8 @@ async def _find_app_and_services(
 ) -> tuple[str, tuple[str, ...]]:
     """The app, and its services that are named after it: `shop web api`, or `web api`. A single
     name means a whole app. Raises NotFound, InvalidInput."""
-    first = await find_app(client, environment, names[0] if names else "", changes=True)
+    name, remedy = names[0] if names else "", "`orbctl undo {app} {service}` undoes the service"
+    first = await find_app(client, environment, name, changes=True, for_service=remedy)
     if len(names) < 2:
         if first.service:
             note(

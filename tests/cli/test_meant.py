@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from cli.queries import Declined
 from tests.cli.conftest import Orbctl
 from tests.cli.fake_control import FakeCluster, a_service_view
 
@@ -102,8 +103,9 @@ def test_a_service_that_is_not_declared_here_is_found_in_the_only_app_that_has_i
 ) -> None:
     cluster.services = [a_service_view()]
     (home / "project/compose.yaml").write_text("name: blog\nservices: {db: {image: i}}\n")
-    assert orbctl("scale", "web=2", "-d").exit_code == 0
-    assert len(cluster.asked("Scale")) == 1
+    result = orbctl("scale", "web=2", "-d")
+    assert (result.exit_code, len(cluster.asked("Scale"))) == (0, 1)
+    assert result.stderr.count("this concerns shop.web: blog, whose manifest is here, has no") == 1
 
 
 UNREADABLE = {
@@ -372,3 +374,54 @@ def test_down_of_a_service_says_how_to_stop_it(orbctl: Orbctl, cluster: FakeClus
     result = orbctl("down", "web", "-y")
     assert result.exit_code == 1
     assert "`orbctl scale SERVICE=0` stops a service" in result.stderr
+
+
+@pytest.mark.parametrize("words", ["scale web=0 -d", "restart web -d", "exec web true"])
+@pytest.mark.parametrize(
+    ("variable", "name", "why"),
+    [
+        ("preview", "shop", "COMPOSE_PROJECT_NAME names the app 'preview', which has no service"),
+        ("", "web", "'web' is the app of the manifest here, but would mean shop.web"),
+    ],
+)
+def test_the_app_here_is_not_left_for_the_only_one_with_such_a_service(
+    orbctl, cluster, monkeypatch, words, *, variable, name, why
+) -> None:
+    cluster.services = [a_service_view(), a_service_view("api", app="preview")]
+    Path("compose.yaml").write_text(f"name: {name}\nservices: {{api: {{image: i}}}}\n")
+    monkeypatch.setenv("COMPOSE_PROJECT_NAME", variable)
+    result = orbctl(*words.split())
+    assert (result.exit_code, why in result.stderr) == (1, True)
+    assert [call for call in (*CHANGES, "Exec") if cluster.asked(call)] == []
+
+
+@pytest.mark.parametrize("words", ["scale .web=0 -d", "restart .web -d", "exec .web true"])
+def test_a_service_needs_an_app_before_its_dot(orbctl, cluster, words) -> None:
+    cluster.services = [a_service_view()]
+    result = orbctl(*words.split())
+    assert (result.exit_code, "'.web' lacks the name of its app" in result.stderr) == (2, True)
+
+
+@pytest.mark.parametrize(("answer", "undos"), [("n", 0), ("y", 1)])
+def test_an_undo_asks_before_it_takes_a_service_for_its_app(
+    orbctl, cluster, monkeypatch, answer, undos
+) -> None:
+    cluster.services = [a_service_view()]
+    monkeypatch.setattr("cli.undo.sees_questions", lambda: True)
+    asked = []
+
+    def confirm(question, *, yes):
+        asked.append((question, yes))
+        if answer == "n":
+            raise Declined("nothing was changed")
+
+    monkeypatch.setattr("cli.undo.confirm", confirm)
+    orbctl("undo", "shop.web", "-d")
+    assert asked == [("This undoes all of shop, not only shop.web.", False)]
+    assert len(cluster.asked("Undo")) == undos
+
+
+def test_a_permission_is_not_taken_for_an_environment(orbctl, cluster) -> None:
+    result = orbctl("-e", "staging", "env", "deny", "privileged", "devices")
+    assert (result.exit_code, cluster.asked("SetTrust")) == (2, [])
+    assert "write staging before the permissions" in result.stderr
