@@ -11,9 +11,9 @@ from orb.errors import InvalidInput
 from orb.second_writers import (
     SecondWriter,
     are_databases,
+    differ_only_in_flags,
     is_likely_renamed,
     may_be_renamed,
-    run_same_program,
     second_writers,
     with_replicas,
 )
@@ -43,7 +43,7 @@ class Ended:
         """Whether the one that stays is among them. The same database with `restart: "no"` is only
         if it has completed: it may be restarting, and after a crash Orb advises to restart it."""
         name = found.staying.name
-        may_return = are_databases(found) and run_same_program(found)
+        may_return = are_databases(found) and differ_only_in_flags(found)
         return name in self._finished and (name in self._completed or not may_return)
 
 

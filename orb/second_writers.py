@@ -7,6 +7,7 @@ services that share the data, but two databases on the same files destroy them.
 import re
 from collections.abc import Iterator
 from dataclasses import replace
+from itertools import takewhile
 from typing import Final, NamedTuple
 
 from orb.data_folders import database_mounts
@@ -91,6 +92,15 @@ def run_same_program(found: SecondWriter) -> bool:
     short, long = sorted(map(_program, (found.coming, found.staying)), key=len)
     added = long[len(short) :]
     return long[: len(short)] == short and (not added or added[0].startswith("-"))
+
+
+def differ_only_in_flags(found: SecondWriter) -> bool:
+    """Whether both are equal up to their first flags, apart from source and version."""
+    new, old = (
+        list(takewhile(lambda word: not word.startswith("-"), _program(one)))
+        for one in (found.coming, found.staying)
+    )
+    return new == old
 
 
 def may_be_renamed(found: SecondWriter) -> bool:

@@ -19,8 +19,8 @@ NAMES_SHOWN_MAX: Final = 5
 def check_origin(state: State, app: AppKey, spec: AppSpec, request: pb.ApplyRequest) -> None:
     """Raises Conflict if the app belongs to another project and its services would change.
 
-    A new service counts too: it may get the volumes of the others, and the app would belong to its
-    project afterwards. A request without an origin names its app, so it is not checked.
+    A new service counts too: it may get the volumes of the others. A request without an origin
+    names its app, so it is not checked.
     """
     if len(request.origin) > ORIGIN_CHARACTERS_MAX:
         raise InvalidInput(f"`origin` is longer than {ORIGIN_CHARACTERS_MAX} characters")
@@ -38,6 +38,13 @@ def check_origin(state: State, app: AppKey, spec: AppSpec, request: pb.ApplyRequ
                 "manifest, or add --take-over to replace the app"
             ),
         )
+
+
+def becomes_origin(state: State, app: AppKey, request: pb.ApplyRequest) -> bool:
+    """Whether the app belongs to the project of the request afterwards. A request without a change
+    does not show that the project has moved: `orbctl` may have added the other services to it."""
+    is_free = app not in state.apps or not state.apps[app].origin
+    return bool(request.origin) and state.rules >= ORIGINS_RULES and (is_free or request.take_over)
 
 
 def notes_on_same_project(state: State, app: AppKey, request: pb.ApplyRequest) -> tuple[str, ...]:

@@ -6,7 +6,7 @@ from typing import Final, Protocol
 from weakref import WeakValueDictionary
 
 from controlplane.api import checks
-from controlplane.api.app_origins import ORIGINS_RULES, notes_on_same_project
+from controlplane.api.app_origins import becomes_origin, notes_on_same_project
 from controlplane.api.awaited_rules import await_rules
 from controlplane.api.checks import check_declared
 from controlplane.api.former_images import check_former_images
@@ -133,7 +133,7 @@ class Changes:
             may_warn = meets_outside_data(state, app, command.spec)
             may_warn = may_warn or may_leave_folders(state, app, command.spec)
             before = fork(state) if may_warn else None
-            if request.origin and state.rules >= ORIGINS_RULES:
+            if becomes_origin(state, app, request):
                 command = replace(command, origin=request.origin)
             self._warnings.add(request, notes)  # the caller may give up while the release is made
             reply = await self._released(state, app, command, request, author, trace)

@@ -59,13 +59,14 @@ def _overridden_in(
         usual[_NAME] = usual.get(_NAME) or used[_NAME]
         return {name for name, value in used.items() if usual.get(name, value) != value}
 
-    others = {name: one for name, one in environment.items() if name not in {*used, _FILES}}
-    direct, alone = differing(others), differing({})
+    def without(name: str) -> dict[str, str]:
+        return {key: one for key, one in environment.items() if key not in {name, _FILES}}
+
+    direct = {name for name in used if name in differing(without(name))}
+    alone = differing({})
     yield from direct | (alone & {_NAME})
     if built := alone - direct - {_NAME}:
-        for name in others:
-            if built & differing({key: one for key, one in others.items() if key != name}):
-                yield name
+        yield from (name for name in environment if built & differing(without(name)))
 
 
 def refuse_other_values(

@@ -11,7 +11,7 @@ from orb.manifest.diagnostics import Place, excerpt
 from orb.manifest.emit import quoted
 from orb.manifest.nodes import Node
 from orb.manifest.proxy_labels import TRAEFIK, Proxied, Site, is_switched_off, proxied
-from orb.manifest.proxy_variables import as_written
+from orb.manifest.proxy_variables import as_written, is_switched_by_variable
 from orb.manifest.x_orb import ascii_host
 from orb.spec import AppSpec, Protocol, ServiceSpec
 from orb.traffic import Ingress
@@ -20,6 +20,9 @@ AS_NEW_DOES: Final = ", as `orbctl new --from` does"
 _USUAL_PORT: Final = 80
 _PROXIES: Final = ("traefik", "caddy-docker-proxy", "nginx-proxy")
 """Parts of the names of images that read such labels."""
+_SWITCHED_REMEDY: Final = (
+    "Put it only into the overrides of the environments in which `traefik.enable` is on."
+)
 _GUARD_REMEDY: Final = (
     "Anyone can reach the service. Let the app check its users, or run your own proxy before it."
 )
@@ -81,8 +84,11 @@ def note_proxied(app: AppSpec, root: Node, context: Context) -> Mapping[str, Sug
         leader = service_in(service.task.container.networking.mode)
         known = _from_variables(said, service, root, context)
         rules = [written(one, known) for one in ingress]
-        context.problems.warn(place, *_message(said, rules, own, leader))
-        first = None if leader or known is None else _first_key(service, context)
+        what, remedy = _message(said, rules, own, leader)
+        if is_switched := is_switched_by_variable(service.name, root, context):
+            remedy = f"{remedy.replace(AS_NEW_DOES, '')} {_SWITCHED_REMEDY}"
+        context.problems.warn(place, what, remedy)
+        first = None if leader or is_switched or known is None else _first_key(service, context)
         if ingress and first is not None and own is None and not said.guards:
             found[service.name] = Suggestion(first, place, ingress, said.unclear, known or {})
     return found

@@ -28,11 +28,8 @@ def as_written(
     values: Collection[str], service: str, root: Node, context: Context
 ) -> dict[str, str] | None:
     """Those of the host names, paths and ports that come from variables, each with its text in the
-    file. None if such a text cannot be found, as if one variable has the whole rule. Also if a
-    variable switches the service on: an `ingress` would open it in all environments."""
-    labels = [*_texts(root, service)]
-    if any(name == ENABLE and context.named.get(one.place) for name, one in labels):
-        return None
+    file. None if such a text cannot be found, as if one variable has the whole rule."""
+    labels = [(name, one) for name, one in _texts(root, service) if name != ENABLE]
     texts = [one for _, one in labels if context.named.get(one.place)]
     passed = (name for name, one in labels if one.value is None and name in context.variables)
     found = {context.variables[name]: f"${{{name}}}" for name in passed}
@@ -48,6 +45,13 @@ def as_written(
             elif value.lower() not in re.sub(_VARIABLE, " ", line).lower():
                 return None
     return found
+
+
+def is_switched_by_variable(service: str, root: Node, context: Context) -> bool:
+    """Whether a variable decides if Traefik leads requests to the service."""
+    return any(
+        name == ENABLE and context.named.get(one.place) for name, one in _texts(root, service)
+    )
 
 
 def _texts(root: Node, service: str) -> Iterator[tuple[str, Scalar]]:

@@ -492,7 +492,8 @@ def test_another_project_neither_removes_nor_changes_services_unless_a_person_sa
         more = an_app_spec(*shop.services, a_service_spec("worker"))
         with pytest.raises(grpc.aio.AioRpcError, match="from c:/shop this would add worker"):
             await control.Apply(apply_request(more, origin="c:/shop"), timeout=10)
-        await control.Apply(apply_request(shop, origin="d:/shop"), timeout=10)  # it has moved
+        await control.Apply(apply_request(shop, origin="d:/shop"), timeout=10)  # no change
+        assert [app.origin for app in served.state.apps.values()] == ["a:/shop"]
         await control.Apply(apply_request(shop), timeout=10)  # a person has named the app
         taken = apply_request(blog, origin="b:/shop", take_over=True)
         await control.Apply(taken, timeout=10)

@@ -421,4 +421,10 @@ def test_a_service_that_a_variable_switches_on_gets_no_ingress(folder: Path) -> 
         "      - traefik.http.routers.a.rule=Host(`a.example`)\n"
     )
     assert orbctl("--from", "old.yaml").exit_code == 0
-    assert load([folder / "orb.yaml"], environment={}).app.services[0].ingress == ()
+    found = load([folder / "orb.yaml"], environment={})
+    assert found.app.services[0].ingress == ()
+    (warning,) = found.warnings
+    assert warning.remedy == (
+        "Write `x-orb: {ingress: [{host: a.example}]}`. Put it only into the overrides of the "
+        "environments in which `traefik.enable` is on."
+    )

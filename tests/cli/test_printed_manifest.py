@@ -112,3 +112,11 @@ def test_a_config_is_not_read_again(orbctl, monkeypatch) -> None:
     monkeypatch.setenv("PW", "live")
     path = printed(orbctl, MANIFEST.replace("secrets", "configs"))
     assert load([path], environment={}).contents == (b"live",)
+
+
+def test_a_secret_may_be_built_from_another_one(orbctl, monkeypatch) -> None:
+    Path(".env").write_text("PW=dev\nURL=db:${PW}")
+    monkeypatch.setenv("PW", "live")
+    both = MANIFEST.replace("[pw]", "[pw, url]").replace("PW}", "PW}, url: {environment: URL}")
+    path = printed(orbctl, both)
+    assert load([path], environment={"PW": "live"}).contents == (b"live", b"db:live")

@@ -198,7 +198,7 @@ def only_pg(folder, old, *views):
     """The services after `apply pg`, whose manifest has no other one."""
     texts = (
         yaml.safe_dump({"name": "shop", "services": each, "volumes": {"rows": {}}})
-        for each in (old, {"pg": DATABASE})
+        for each in (old, {"pg": {**DATABASE, "command": "-c work_mem=2MB"}})
     )
     before, whole = (loaded(folder, text) for text in texts)
     after = selected(whole, ("pg",), with_needs=True)
@@ -212,7 +212,8 @@ def test_a_database_at_0_replicas_does_not_return_beside_its_successor(tmp_path:
 
 
 def test_a_database_without_restarts_has_ended_only_if_it_has_completed(tmp_path: Path) -> None:
-    old, down = {"db": {**DATABASE, "restart": "no"}}, a_service_view("db", running=0, ready=0)
+    old = {"db": {**DATABASE, "restart": "no", "command": "-c work_mem=1MB"}}
+    down = a_service_view("db", running=0, ready=0)
     with pytest.raises(InvalidInput, match="pg takes over rows from db"):
         only_pg(tmp_path, old, replace(down, failed=1))
     assert only_pg(tmp_path, old, replace(down, desired=1, completed=1)) == ["db", "pg"]
