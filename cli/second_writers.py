@@ -11,9 +11,10 @@ from orb.errors import InvalidInput
 from orb.second_writers import (
     SecondWriter,
     are_databases,
-    differ_only_in_flags,
     is_likely_renamed,
     may_be_renamed,
+    run_same_program,
+    runs_server,
     second_writers,
     with_replicas,
 )
@@ -40,10 +41,12 @@ class Ended:
         self._completed = {view.name for view in views if view.completed}
 
     def has(self, found: SecondWriter) -> bool:
-        """Whether the one that stays is among them. The same database with `restart: "no"` is only
+        """Whether the one that stays is among them. A database with `restart: "no"` is only
         if it has completed: it may be restarting, and after a crash Orb advises to restart it."""
         name = found.staying.name
-        may_return = are_databases(found) and differ_only_in_flags(found)
+        may_return = are_databases(found) and (
+            runs_server(found.staying) or run_same_program(found)
+        )
         return name in self._finished and (name in self._completed or not may_return)
 
 

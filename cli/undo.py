@@ -65,7 +65,8 @@ NOT_YET: Final = "nothing is undone until the images are there, and Ctrl-C cance
     help=(
         "Do not ask. Undo asks only right after an undo, an automatic rollback or a changed "
         "secret, before it stops a database that a rollback has kept, reverts a move or an earlier "
-        "upgrade of one, and before it repeats finished work that was scaled to 0."
+        "upgrade of one, repeats finished work that was scaled to 0, or takes the name of a "
+        "service for its whole app."
     ),
 )
 @no_fetch_option
@@ -111,7 +112,7 @@ def undo(
         check_expected(target.current, expected)
     elif number is None:
         refuse_after_failed_apply(target, failed, place_of(scope))
-    _ask(target, names, number, yes=yes, with_secrets=with_secrets)
+    _ask(scope, target, names, number, yes=yes, with_secrets=with_secrets)
 
     async def work(client: Client) -> None:
         seconds = None if detach else timeout
@@ -135,12 +136,29 @@ def undo(
 
 
 def _ask(
-    target: Target, names: tuple[str, ...], number: int | None, *, yes: bool, with_secrets: bool
+    scope: Scope,
+    target: Target,
+    names: tuple[str, ...],
+    number: int | None,
+    *,
+    yes: bool,
+    with_secrets: bool,
 ) -> None:
     """Ask if a service stands for its whole app, and about what has just happened."""
-    if len(names) == 1 and names[0] != target.app and sees_questions():
+    if (
+        len(names) == 1
+        and names[0] != target.app
+        and sees_questions()
+        and _has_others(scope, target)
+    ):
         confirm(f"This undoes all of {target.app}, not only {names[0]}.", yes=yes)
     ask_or_warn(target, number, yes=yes, with_secrets=with_secrets)
+
+
+def _has_others(scope: Scope, target: Target) -> bool:
+    """Whether the app has several services."""
+    query = Query(kind="services", environment=scope.environment, app=target.app)
+    return len(scope.run(lambda client: client.services(query))) > 1
 
 
 async def _mind_finished_work(
@@ -251,7 +269,7 @@ async def _find_app_and_services(
 ) -> tuple[str, tuple[str, ...]]:
     """The app, and its services that are named after it: `shop web api`, or `web api`. A single
     name means a whole app. Raises NotFound, InvalidInput."""
-    name, remedy = names[0] if names else "", "`orbctl undo {app} {service}` undoes the service"
+    name, remedy = names[0] if names else "", "write `{app} {service}` in its place for the service"
     first = await find_app(client, environment, name, changes=True, for_service=remedy)
     if len(names) < 2:
         if first.service:

@@ -7,7 +7,6 @@ services that share the data, but two databases on the same files destroy them.
 import re
 from collections.abc import Iterator
 from dataclasses import replace
-from itertools import takewhile
 from typing import Final, NamedTuple
 
 from orb.data_folders import database_mounts
@@ -94,13 +93,11 @@ def run_same_program(found: SecondWriter) -> bool:
     return long[: len(short)] == short and (not added or added[0].startswith("-"))
 
 
-def differ_only_in_flags(found: SecondWriter) -> bool:
-    """Whether both are equal up to their first flags, apart from source and version."""
-    new, old = (
-        list(takewhile(lambda word: not word.startswith("-"), _program(one)))
-        for one in (found.coming, found.staying)
-    )
-    return new == old
+def runs_server(service: ServiceSpec) -> bool:
+    """Whether it runs the default program of its image or another server, with any arguments."""
+    name, words = _image_and_words(service)
+    first = words[0] if words else "-"
+    return first.startswith("-") or first.endswith("-server") or first in _usual_programs(name)
 
 
 def may_be_renamed(found: SecondWriter) -> bool:
@@ -128,11 +125,19 @@ def _paths(service: ServiceSpec, data: str) -> set[str]:
 def _program(service: ServiceSpec) -> tuple[str, ...]:
     """The last part of the image's name, and the words of the command. A first word such as
     `redis-server` for `redis` is what the image runs anyway, unlike a tool such as `redis-cli`."""
+    name, words = _image_and_words(service)
+    is_usual = bool(words) and words[0] in _usual_programs(name)
+    return (name, *(words[1:] if is_usual else words))
+
+
+def _image_and_words(service: ServiceSpec) -> tuple[str, tuple[str, ...]]:
     container = service.task.container
     name = repository_of(container.image).rpartition("/")[2]
-    words = (*(container.entrypoint or ()), *(container.command or ()))
-    is_usual = bool(words) and words[0] in {name, f"{name}d", f"{name}d_safe", f"{name}-server"}
-    return (name, *(words[1:] if is_usual else words))
+    return name, (*(container.entrypoint or ()), *(container.command or ()))
+
+
+def _usual_programs(image: str) -> set[str]:
+    return {image, f"{image}d", f"{image}d_safe", f"{image}-server"}
 
 
 def _lasting(spec: AppSpec) -> AppSpec:

@@ -34,8 +34,8 @@ def check_origin(state: State, app: AppKey, spec: AppSpec, request: pb.ApplyRequ
             f"{app.app} is the app of another project, {known.origin}; from {request.origin} "
             f"this would {effect}",
             remedy=(
-                "both apps are named after their folders: set another `name:` in this "
-                "manifest, or add --take-over to replace the app"
+                "if the project has only moved, add --take-over, which replaces the app; for a "
+                "second app with empty volumes, set another `name:` in this manifest"
             ),
         )
 

@@ -66,7 +66,9 @@ def _overridden_in(
     alone = differing({})
     yield from direct | (alone & {_NAME})
     if built := alone - direct - {_NAME}:
-        yield from (name for name in environment if built & differing(without(name)))
+        effects = {name: built & differing(without(name)) for name in environment}
+        yield from (name for name, changed in effects.items() if changed)
+        yield from built.difference(*effects.values()) & environment.keys()  # set with its parts
 
 
 def refuse_other_values(

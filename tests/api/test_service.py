@@ -507,8 +507,8 @@ def test_another_project_neither_removes_nor_changes_services_unless_a_person_sa
             "change db"
         ),
         (
-            "both apps are named after their folders: set another `name:` in this "
-            "manifest, or add --take-over to replace the app"
+            "if the project has only moved, add --take-over, which replaces the app; for a "
+            "second app with empty volumes, set another `name:` in this manifest"
         ),
     )
     assert serve(tmp_path, story) == [refusal, refusal]

@@ -406,7 +406,7 @@ def test_a_service_needs_an_app_before_its_dot(orbctl, cluster, words) -> None:
 def test_an_undo_asks_before_it_takes_a_service_for_its_app(
     orbctl, cluster, monkeypatch, answer, undos
 ) -> None:
-    cluster.services = [a_service_view()]
+    cluster.services = [a_service_view(), a_service_view("db")]
     monkeypatch.setattr("cli.undo.sees_questions", lambda: True)
     asked = []
 
@@ -419,6 +419,8 @@ def test_an_undo_asks_before_it_takes_a_service_for_its_app(
     orbctl("undo", "shop.web", "-d")
     assert asked == [("This undoes all of shop, not only shop.web.", False)]
     assert len(cluster.asked("Undo")) == undos
+    cluster.services = [a_service_view()]
+    assert (orbctl("undo", "web", "-d").exit_code, len(asked)) == (0, 1)
 
 
 def test_a_permission_is_not_taken_for_an_environment(orbctl, cluster) -> None:

@@ -120,3 +120,11 @@ def test_a_secret_may_be_built_from_another_one(orbctl, monkeypatch) -> None:
     both = MANIFEST.replace("[pw]", "[pw, url]").replace("PW}", "PW}, url: {environment: URL}")
     path = printed(orbctl, both)
     assert load([path], environment={"PW": "live"}).contents == (b"live", b"db:live")
+
+
+def test_a_secret_may_be_overridden_together_with_its_parts(orbctl, monkeypatch) -> None:
+    Path(".env").write_text("STAGE=dev\nPW=of-${STAGE}")
+    monkeypatch.setenv("STAGE", "live")
+    monkeypatch.setenv("PW", "of-live")
+    with pytest.raises(ManifestError, match="has overridden PW, but"):
+        load([printed(orbctl, MANIFEST)], environment={})

@@ -211,8 +211,9 @@ def test_a_database_at_0_replicas_does_not_return_beside_its_successor(tmp_path:
         only_pg(tmp_path, {"db": DATABASE, "pg": {**DATABASE, "scale": 0}})
 
 
-def test_a_database_without_restarts_has_ended_only_if_it_has_completed(tmp_path: Path) -> None:
-    old = {"db": {**DATABASE, "restart": "no", "command": "-c work_mem=1MB"}}
+@pytest.mark.parametrize("command", ["-c work_mem=1MB", "postgres /etc/db.conf", None])
+def test_a_database_without_restarts_has_ended_only_if_it_has_completed(tmp_path, command) -> None:
+    old = {"db": {**DATABASE, "restart": "no", "command": command}}
     down = a_service_view("db", running=0, ready=0)
     with pytest.raises(InvalidInput, match="pg takes over rows from db"):
         only_pg(tmp_path, old, replace(down, failed=1))
