@@ -19,8 +19,14 @@ def _warn_of_ports_without_bridge(app: AppSpec, context: Context) -> None:
     """Warn of services whose ports nothing leads to: a node reaches containers only on bridges."""
     for service in app.services:
         drivers = {spec.driver for name, spec in context.networks.items() if is_on(service, name)}
-        is_asked = service.ingress or any(one.published is not None for one in service.task.ports)
-        if is_asked and drivers and drivers <= TO_THE_LAN:
+        is_published = any(one.published is not None for one in service.task.ports)
+        if is_published and service.task.container.networking.mode == "none":
+            context.problems.warn(
+                context.place(("services", service.name, "network_mode")),
+                f"published ports do not reach {service.name}: it has no network",
+                "Remove `network_mode: none`, or the ports.",
+            )
+        elif (is_published or service.ingress) and drivers and drivers <= TO_THE_LAN:
             context.problems.warn(
                 context.place(("services", service.name, "networks")),
                 f"published ports and `ingress` do not reach {service.name}: it has only "

@@ -159,3 +159,15 @@ def test_a_task_waits_for_the_container_that_an_older_agent_has_given_a_longer_n
     engine.taken.remove(former)
 
     assert [during, run(attempt(agent, wanted))] == [WAITS.replace(FIRST, former), "created"]
+
+
+def test_a_discarded_limit_is_known_until_its_task_is_removed(tmp_path: Path) -> None:
+    lost = "Your kernel does not support memory limit capabilities. Limitation discarded."
+    engine = SlowEngine()
+    engine.change = AsyncMock(return_value={"Id": "made", "Warnings": ["No swap.", lost]})
+    agent = an_agent(engine, tmp_path)
+
+    assert run(attempt(agent, task(2))) == "made"
+    assert agent.discarded == {2: f"the engine has ignored a setting: {lost}"}
+    agent.forget(TaskId(2), has_container=True)
+    assert agent.discarded == {}

@@ -281,6 +281,12 @@ def test_on_the_node_s_network_ports_are_the_node_s(tmp_path: Path) -> None:
     assert "it answers on 8080: it shares the node's network" in said
 
 
+def test_ports_without_a_network_get_a_warning(tmp_path: Path) -> None:
+    text = "services: {web: {image: i, network_mode: none, ports: ['80:8080']}}\n"
+    (said,) = warnings_of(tmp_path, text)
+    assert "published ports do not reach web: it has no network" in said
+
+
 def test_a_linked_service_answers_to_the_other_name_too(tmp_path: Path) -> None:
     text = """services:
   web: {image: i, links: ["db:database", cache], networks: [front]}

@@ -67,6 +67,8 @@ class Creations:
         self._unanswered = _read(self._file)
         self._asking: dict[str, asyncio.Lock] = {}
         """The question about a container takes its name for a moment."""
+        self.discarded: dict[TaskId, str] = {}
+        """A remark on a limit that the kernel lacks, as long as this agent and the task exist."""
 
     async def refuse_repetition(self, assignment: Assignment, name: str = "") -> None:
         """Raise RuntimeFailure while the engine works on an earlier attempt of this task, or on its
@@ -118,6 +120,7 @@ class Creations:
     def forget(self, task: TaskId, *, has_container: bool) -> None:
         """Forget the call of a task that is being removed, unless it may leave a part of a copy.
         Without its container, a complete creation would look like one that has failed."""
+        self.discarded.pop(task, None)
         for name, creation in [*self._unanswered.items()]:
             if name.endswith(f"-{task:x}") and (has_container or not creation.fills):
                 del self._unanswered[name]
@@ -158,6 +161,8 @@ class Creations:
             raise explain_missing_path(failure) from failure
         for warning in made["Warnings"] or ():
             log.warning("the Docker Engine warns", task=assignment.task, warning=warning)
+        if lost := [one for one in made["Warnings"] or () if "discarded" in one]:
+            self.discarded[assignment.task] = f"the engine has ignored a setting: {lost[0]}"
         return str(made["Id"])
 
     async def _forget_if_over(self, name: str, asker: Assignment) -> None:

@@ -393,5 +393,6 @@ class DockerRuntime:
             return running
         running = await with_losses(self._engine, inspected, running)
         differing = remark_on_networks(inspected["Config"].get("Labels"))
-        remarks = (running.remark or remark_on_ipv6(inspected), differing)
+        discarded = self._creations.discarded.get(task)
+        remarks = (running.remark or remark_on_ipv6(inspected), differing, discarded)
         return replace(running, remark="; ".join(filter(None, remarks)))
