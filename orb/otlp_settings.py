@@ -9,13 +9,21 @@ from urllib.parse import SplitResult, unquote, urlsplit
 
 Signal = Literal["TRACES", "METRICS", "LOGS"]
 
+_LOGIN: Final = re.compile(r"^(\w+://|).*@", re.DOTALL)
 _HEADER_NAME: Final = re.compile(r"[0-9a-z_.-]+(?<!-bin)")
 _HEADER_VALUE: Final = re.compile(r"[ -~]*")
 
 
 def place_of(endpoint: str) -> SplitResult:
     """The parts of the option `otlp-endpoint`. Raises ValueError."""
+    endpoint = without_login(endpoint)
     return urlsplit(endpoint if "://" in endpoint else f"http://{endpoint}")
+
+
+def without_login(endpoint: str) -> str:
+    """The address without a user and password: gRPC takes them for a part of the host name, and
+    repeats them in its errors."""
+    return _LOGIN.sub(r"\1", endpoint)
 
 
 def has_tls(endpoint: str) -> bool:

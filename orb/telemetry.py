@@ -24,6 +24,7 @@ from orb.otlp_settings import (
     place_of,
     setting,
     tls_files,
+    without_login,
 )
 from orb.passwords import discreet
 
@@ -209,8 +210,10 @@ def start(service: str, instance: str, endpoint: str) -> "Telemetry":
         raise InvalidInput(
             f"`otlp-endpoint` is no address: {error}", remedy="write it as http://collector:4317"
         ) from None
+    if (address := without_login(endpoint)) != endpoint:
+        log.warning("the login in `otlp-endpoint` is not sent: use OTEL_EXPORTER_OTLP_HEADERS")
     try:
-        return _start(service, instance, endpoint)
+        return _start(service, instance, address)
     except (ValueError, OSError) as error:
         raise InvalidInput(
             f"OpenTelemetry cannot start: {error}", remedy="correct the variable `OTEL_…` for that"

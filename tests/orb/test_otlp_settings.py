@@ -13,7 +13,7 @@ from orb import telemetry
 from orb.errors import InvalidInput, Unavailable
 from orb.ids import Millis
 from orb.otlp import Written, connect
-from orb.otlp_settings import tls_files
+from orb.otlp_settings import place_of, tls_files, without_login
 from orb.tls import Authority, Identity
 from tests.cluster.harness import patiently
 from tests.receiver import Receiver, receiving
@@ -160,3 +160,11 @@ def test_a_program_starts_without_the_files_of_the_client(tmp_path: Path) -> Non
     missing = str(tmp_path / "missing.pem")
     logged = log_of_start("https://127.0.0.1:1", CLIENT_KEY=missing, CLIENT_CERTIFICATE=missing)
     assert "sends without the client's certificate" in logged
+
+
+@pytest.mark.parametrize("login", ["", "token@", "user:pass@", "user:p/a#s?s@w[ord@"])
+@pytest.mark.parametrize("scheme", ["", "https://"])
+def test_a_login_in_the_address_does_not_reach_grpc(scheme: str, login: str) -> None:
+    endpoint = f"{scheme}{login}collector:4317"
+    assert without_login(endpoint) == f"{scheme}collector:4317"
+    assert place_of(endpoint).netloc == "collector:4317"
