@@ -9,6 +9,7 @@ from controlplane.state.commands import Answer, Applied, Refused
 from controlplane.state.own_commands import SetNetwork
 from controlplane.state.stamp import Stamp
 from controlplane.state.tables import Service, State
+from orb.address_blocks import OFF
 from orb.ids import AppKey, ServiceKey
 from orb.routes import service_network
 from orb.spec import AppSpec
@@ -17,6 +18,8 @@ PLACE_FIRST: Final = 2
 """The first place for a service: 0 is the network address, 1 the DNS server of every node."""
 FORMER_PLACES_RULES: Final = 3
 """Since these rules, a service that returns gets its former address if that is free."""
+OWN_NETWORK_RULES: Final = 3
+"""Since these rules, the network of services cannot move to addresses of containers."""
 FORMER_PLACES_MAX: Final = 2_000
 """Removed services whose places are remembered; the oldest is dropped first."""
 
@@ -31,12 +34,21 @@ def set_network(state: State, stamp: Stamp, command: SetNetwork) -> Answer:
         return Applied(changed=False)
     if max(state.places, default=0) > _last(network):
         return Refused(f"{network} is too small: a service has the place {max(state.places)}")
+    if state.rules >= OWN_NETWORK_RULES and (used := _of_containers(state, network)):
+        return Refused(f"{network} overlaps {used}, where containers have their addresses")
     state.network = str(network)
     for key in state.services:
         indexes.touch_route(state, key)
     told = f"the addresses of services are in {network} now"
     events.record(state, stamp, "network.changed", told)
     return Applied(number=len(state.services))
+
+
+def _of_containers(state: State, network: IPv4Network) -> str:
+    """The container network or the block of a node that overlaps *network*; empty if none does."""
+    blocks = sorted(block for node in state.nodes.values() for block in node.blocks)
+    used = (one for one in (state.container_network, *blocks) if one not in {"", OFF})
+    return next((one for one in used if network.overlaps(IPv4Network(one, strict=False))), "")
 
 
 def place_last(state: State) -> int:

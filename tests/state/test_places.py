@@ -18,7 +18,7 @@ from controlplane.state.commands import (
     ScaleService,
     Single,
 )
-from controlplane.state.own_commands import SetNetwork
+from controlplane.state.own_commands import SetContainerNetwork, SetNetwork
 from controlplane.state.service_addresses import FORMER_PLACES_MAX
 from controlplane.state.tables import State
 from orb.contents import SecretSpec, digest_of
@@ -131,6 +131,14 @@ def test_another_network_changes_all_addresses_and_no_place() -> None:
     assert state.services[before.key] == before
     assert state.routed_at == {before.key: state.index}
     assert do(state, SetNetwork(network="10.9.0.0/16")) == Applied(changed=False)
+
+
+def test_services_do_not_move_to_the_addresses_of_containers() -> None:
+    state = State()
+    do(state, SetContainerNetwork(network="10.64.0.0/12", block=24))
+    why = "10.65.0.0/16 overlaps 10.64.0.0/12, where containers have their addresses"
+    assert do(state, SetNetwork(network="10.65.0.0/16")) == Refused(why)
+    assert do(state, SetNetwork(network="10.80.0.0/16")) == Applied(number=0)
 
 
 def test_a_network_that_cannot_be_is_refused() -> None:
