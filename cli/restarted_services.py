@@ -66,6 +66,24 @@ def _no_known_server(app: AppSpec, names: list[str]) -> InvalidInput:
     )
 
 
+def more_than_named(
+    app: AppSpec,
+    views: Mapping[str, ServiceView],
+    restarted: Collection[str],
+    named: Collection[str],
+) -> str:
+    """A message for `restart shop web`, which restarts all of shop although `undo shop web` means
+    only web; else empty. One-time work must be named beside its app to run again."""
+    once = {*_ended(app, views), *awaited(app.services, Condition.COMPLETED)}
+    once |= {one.name for one in app.services if one.is_job}
+    if not named or not once.isdisjoint(named) or set(restarted) <= set(named):
+        return ""
+    only = " ".join(f"{app.name}.{name}" for name in named)
+    return (
+        f"this restarts all of {app.name}; `orbctl restart {only}` restarts only {listed([*named])}"
+    )
+
+
 def repeated_by_restart(
     app: AppSpec,
     views: Mapping[str, ServiceView],

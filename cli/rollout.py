@@ -18,6 +18,7 @@ from cli.output import document_option, listing, print_document, print_views, si
 from cli.queries import KEPT_MAX, AppliedRelease, Query
 from cli.reasons import reason_option
 from cli.restarted_services import (
+    more_than_named,
     note_left_out,
     repeated_by_restart,
     restarted_in,
@@ -262,6 +263,7 @@ async def _without_one_time_work(
         return ()
     views = {view.name: view for view in found.services}
     restarted = restarted_in(found.spec, views, named)
+    ask_or_warn_of(more_than_named(found.spec, views, restarted, named), yes=yes)
     ask_or_warn_of(repeated_by_restart(found.spec, views, restarted, named), yes=yes)
     has_failed = any(one.current and one.status != "done" for one in found.releases)
     if restarted:

@@ -213,6 +213,17 @@ def test_a_restart_of_an_app_runs_no_task_again_that_runs_once(
     assert asked == [["web"], ["wipe"], []]
 
 
+def test_a_restart_of_an_app_and_its_service_warns_that_it_is_for_all(
+    orbctl: Orbctl, cluster: FakeCluster, home: Path
+) -> None:
+    text = "name: shop\nservices: {db: {image: d}, web: {image: w}, wipe: {image: w, restart: no}}"
+    views = (a_service_view("db"), a_service_view(), ended("wipe"))
+    describe(cluster, loaded(home / "project", text).app, *views)
+    told = "warning: this restarts all of shop; `orbctl restart shop.web` restarts only web\n"
+    assert told in orbctl("restart", "shop", "web", "-d").stderr
+    assert "all of shop" not in orbctl("restart", "shop", "wipe", "-d").stderr
+
+
 def test_a_restart_of_an_app_names_all_tasks_that_it_leaves_out(
     orbctl: Orbctl, cluster: FakeCluster, home: Path
 ) -> None:
