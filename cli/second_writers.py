@@ -11,6 +11,7 @@ from orb.errors import InvalidInput
 from orb.second_writers import (
     SecondWriter,
     are_databases,
+    differ_only_in_flags,
     is_likely_renamed,
     may_be_renamed,
     run_same_program,
@@ -45,7 +46,7 @@ class Ended:
         if it has completed: it may be restarting, and after a crash Orb advises to restart it."""
         name = found.staying.name
         may_return = are_databases(found) and (
-            runs_server(found.staying) or run_same_program(found)
+            runs_server(found.staying) or run_same_program(found) or differ_only_in_flags(found)
         )
         return name in self._finished and (name in self._completed or not may_return)
 

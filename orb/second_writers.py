@@ -7,6 +7,7 @@ services that share the data, but two databases on the same files destroy them.
 import re
 from collections.abc import Iterator
 from dataclasses import replace
+from itertools import takewhile
 from typing import Final, NamedTuple
 
 from orb.data_folders import database_mounts
@@ -21,6 +22,11 @@ _BESIDE_DATA: Final = re.compile(
     r"|/(backups?|dumps?|certs)/.*"
 )
 """Folders that servers may share although they have a database's name: `/var/lib/mysql-files`."""
+_SERVER: Final = re.compile(
+    r"(^|[;&\n]|\bexec |\.sh |sh -\w*c )\s*(\S*/)?"
+    r"(postgres|mysqld(_safe)?|mariadbd|mongod|\w+-server)(\s|$)"
+)
+"""A database's server as a program of a command, also in a shell; not as in `psql -U postgres`."""
 
 
 class SecondWriter(NamedTuple):
@@ -97,7 +103,17 @@ def runs_server(service: ServiceSpec) -> bool:
     """Whether it runs the default program of its image or another server, with any arguments."""
     name, words = _image_and_words(service)
     first = words[0] if words else "-"
-    return first.startswith("-") or first.endswith("-server") or first in _usual_programs(name)
+    is_usual = first.startswith("-") or first.endswith("-server") or first in _usual_programs(name)
+    return is_usual or _SERVER.search(" ".join(words)) is not None
+
+
+def differ_only_in_flags(found: SecondWriter) -> bool:
+    """Whether both are equal up to their first flags, apart from source and version."""
+    new, old = (
+        list(takewhile(lambda word: not word.startswith("-"), " ".join(_program(one)).split()))
+        for one in (found.coming, found.staying)
+    )
+    return new == old
 
 
 def may_be_renamed(found: SecondWriter) -> bool:

@@ -224,3 +224,25 @@ def test_a_failed_tool_with_the_image_of_the_database_has_ended(tmp_path: Path) 
     old = {"check": {**DATABASE, "restart": "no", "command": "pg_checksums -c"}}
     failed = a_service_view("check", running=0, ready=0, failed=1)
     assert only_pg(tmp_path, old, failed) == ["check", "pg"]
+
+
+@pytest.mark.parametrize(
+    ("image", "old", "new"),
+    [
+        ("pgvector/pgvector", "postgres -c work_mem=1MB", "postgres -c work_mem=2MB"),
+        ("postgis/postgis", "postgres /etc/db.conf", None),
+        ("mariadb", "mysqld --max-connections=100", None),
+        ("redis", "sh -c 'rm -f x; exec /usr/bin/redis-server /a.conf'", "redis-server /b.conf"),
+        ("cockroachdb/cockroach", "start-single-node --cache=1GB", "start-single-node --cache=2GB"),
+    ],
+)
+def test_a_crashed_database_may_return_whatever_its_command(tmp_path, image, old, new) -> None:
+    def app(name: str, command: str | None):
+        service = {**DATABASE, "image": image, "restart": "no", "command": command}
+        text = {"name": "shop", "services": {name: service}, "volumes": {"rows": {}}}
+        return loaded(tmp_path, yaml.safe_dump(text))
+
+    seen = Seen(1, app("db", old).app, (a_service_view("db", running=0, ready=0, failed=1),))
+    after = selected(app("pg", new), ("pg",), with_needs=True)
+    with pytest.raises(InvalidInput, match="pg takes over rows from db"):
+        with_other_services(seen, after.app, after, keep=False, only=True)
