@@ -1,5 +1,6 @@
 """`orbctl rollout`: shows the progress of a release and controls it."""
 
+from contextlib import suppress
 from typing import TYPE_CHECKING, cast
 
 import click
@@ -31,7 +32,7 @@ from cli.screen import note
 from cli.side_effects import ask_or_warn_of, what_resumes
 from cli.suggestions import in_scope
 from orb.cluster import ReleaseView
-from orb.errors import Conflict, InvalidInput, NotFound
+from orb.errors import Conflict, InvalidInput, NotFound, OrbError
 from orb.passwords import discreet
 
 if TYPE_CHECKING:
@@ -152,7 +153,10 @@ def _change_rollout(
             _note_whole_resume(await _current(client, scope.environment, app), service)
         if expected is not None:
             check_expected(await _current(client, scope.environment, app), expected)
-        return await client.steer(scope.environment, app, wish, expected)
+        steered = await client.steer(scope.environment, app, wish, expected)
+        if wish == "pause":
+            await _warn_of_paused_rollback(client, scope.environment, steered)
+        return steered
 
     applied = scope.run(work)
     outlast_readers()
@@ -160,6 +164,19 @@ def _change_rollout(
     how = done if applied.changed else already
     click.echo(f"release {applied.release} of {applied.app} {how}{which}")
     return applied
+
+
+async def _warn_of_paused_rollback(
+    client: Client, environment: str, paused: AppliedRelease
+) -> None:
+    """The release that a person wanted to stop may just have been replaced by its rollback."""
+    with suppress(OrbError):  # the pause holds anyway
+        found = await _releases(client, environment, paused.app, number=str(paused.release))
+        if found and found[0].automatic:
+            note(
+                f"warning: release {paused.release} is an automatic rollback, so replicas of the "
+                f"failed version stay\n  → `orbctl rollout resume {paused.app}` completes it"
+            )
 
 
 def check_expected(release: ReleaseView, expected: int) -> None:

@@ -509,3 +509,11 @@ def test_an_undo_of_a_service_says_that_it_skips_a_certificate(
     cluster.services = [a_service_view()]
     cluster.releases = [a_release_view(4, parts=("secret cert",))]
     assert "`orbctl undo shop web 3 --with-secrets`" in orbctl("undo", "shop", "web", "-d").stderr
+
+
+@pytest.mark.parametrize("automatic", [True, False])
+def test_a_pause_warns_if_it_stops_a_rollback(orbctl, cluster, automatic) -> None:
+    cluster.services = [a_service_view()]
+    cluster.releases = [a_release_view(3, status="rolling", automatic=automatic)]
+    result = orbctl("rollout", "pause", "shop")
+    assert (result.exit_code, "is an automatic rollback" in result.stderr) == (0, automatic)
