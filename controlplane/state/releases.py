@@ -14,6 +14,7 @@ from controlplane.state import (
     empty_homes,
     environments,
     events,
+    externals,
     failed_steps,
     first_release,
     former_homes,
@@ -164,7 +165,17 @@ def _may_cure(state: State, origin: Origin, spec: AppSpec, before: Release) -> b
     # A pause from before an upgrade names the replica only in its message.
     failed = (before.failed_replica or first_release.failed_replica(before.message)).split("/")[0]
     old, new = ([one.task for one in s.services if one.name == failed] for s in (before.spec, spec))
-    return old != new
+    return old != new and not _is_new_version(state, before, spec, failed)
+
+
+def _is_new_version(state: State, before: Release, spec: AppSpec, name: str) -> bool:
+    """Whether the last good version of a service uses the changed secret too, and differs in more
+    than stored secrets. The failure is then probably that of the version, and would come again."""
+    good = last_done(state, before.app, before.number)
+    if good is None or (former := diffs.by_name(good.spec).get(name)) is None:
+        return False
+    had, has = (externals.with_stored_of(one, former).task for one in (before.spec, spec))
+    return had != has and not has.runs_as(diffs.by_name(spec)[name].task)
 
 
 def _held_as_before(state: State, before: Release, spec: AppSpec, origin: Origin) -> Release | None:

@@ -303,3 +303,29 @@ def test_a_database_is_not_left_with_new_secrets_after_success_or_with_a_new_ima
     kept[number] = replace(kept[number], status=ReleaseStatus.FAILED, was_done=was_done)
     service = toy.state.services[ServiceKey(*shop, "db")]
     assert is_left_with_new_secrets(toy.state, service) is is_left
+
+
+@pytest.mark.parametrize("v1_has_secret", [True, False])
+def test_a_new_secret_does_not_resume_a_version_that_has_failed(*, v1_has_secret: bool) -> None:
+    """Unless only that version has the secret: then the content may be what it has lacked."""
+
+    def apply(service: ServiceSpec, image: str) -> None:
+        task = replace(service.task, container=replace(service.task.container, image=image))
+        update = UpdateConfig(order=UpdateOrder.STOP_FIRST, failure_action=FailureAction.PAUSE)
+        app = an_app_with_files(replace(service, task=task, update=update), external=("pass",))
+        toy.do(ApplyApp(environment="default", spec=app))
+        toy.run(120)
+
+    toy = Toy(behaviour=lambda task: failed(task) if task.revision > 1 else None)
+    set_secret(toy, b"1")
+    db = with_secret(UpdateOrder.STOP_FIRST)
+    apply(db if v1_has_secret else a_service_spec("db", replicas=1), "v1")
+    apply(db, "v2")
+    assert (served(toy), toy.release()[1]) == ([1], ReleaseStatus.PAUSED)
+    for content in (b"2", b"3"):
+        set_secret(toy, content)
+        assert toy.release()[1] is (
+            ReleaseStatus.PAUSED if v1_has_secret else ReleaseStatus.ROLLING
+        )
+        toy.run(120)
+        assert served(toy) == [1]
