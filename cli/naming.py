@@ -9,6 +9,7 @@ from cli.asked_app import asked_app
 from cli.container_names import services_called
 from cli.queries import Query
 from cli.screen import note
+from cli.side_effects import sees_questions
 from orb.errors import Conflict, InvalidInput, NotFound, OrbError
 from orb.spec import DEFAULT_ENVIRONMENT
 
@@ -114,7 +115,8 @@ async def find_app(
     views = await client.services(Query(kind="services", environment=environment))
     apps = sorted({view.app for view in views})
     if name in apps:
-        await refuse_service_of_here(client, environment, name, for_service)
+        is_strict = changes and sees_questions()  # scripts for 0.1 must go on
+        await refuse_service_of_here(client, environment, name, for_service, strict=is_strict)
         return Target(name)
     if not name:
         here = running_app_here(apps, environment)
@@ -199,12 +201,12 @@ async def find_service(client: Client, environment: str, name: str) -> ServiceVi
 
 
 async def refuse_service_of_here(
-    client: Client, environment: str, name: str, for_service: str
+    client: Client, environment: str, name: str, for_service: str, *, strict: bool = True
 ) -> None:
     """Raises InvalidInput if the name is both an app and a service of the manifest here: the whole
     app would be restarted, undone or deleted. *for_service* is the remedy, with `{}` for its full
     name, or `{app}` and `{service}`. The manifest may also run only under that name, after
-    `apply -p`."""
+    `apply -p`. Unless *strict*, it only warns if the app of the manifest does not run."""
     try:
         here = of_manifest(environment)
     except OrbError:  # without a readable manifest, the name means the app
@@ -213,7 +215,10 @@ async def refuse_service_of_here(
         return
     views = await client.services(Query(kind="services", environment=environment))
     is_alike = here.services == {view.name for view in views if view.app == name}
-    if not is_alike or any(view.app == here.app for view in views):
+    runs = any(view.app == here.app for view in views)
+    if not (is_alike or runs or strict):
+        note(f"warning: this concerns the app {name}, not the service {name} of the manifest here")
+    elif runs or not is_alike:
         raise InvalidInput(
             f"{name!r} may be the app {name}, or the service {name} of {here.app}, whose manifest "
             "is here",
@@ -312,6 +317,9 @@ def _choose_app(apps: list[str], service: str, environment: str, *, changes: boo
     if here is not None and here.app in apps:
         return here.app
     if here is not None and service in here.services:
+        if here.named_after and len(apps) == 1 and not changes:  # perhaps after `apply -p`
+            note(f"this shows {apps[0]}.{service}: there is no app {here.app} of this folder")
+            return apps[0]
         raise NotFound(
             f"{service!r} of {here.app!r}, whose manifest is here, is not in the environment "
             f"{environment!r}",

@@ -152,6 +152,27 @@ def test_a_service_that_is_declared_here_is_not_taken_for_an_app_of_that_name(
     assert [call for call in CHANGES if cluster.asked(call)] == []
 
 
+@pytest.mark.parametrize("words", ["rollout history web", "rollout pause web", "restart web -d"])
+def test_a_script_reaches_an_app_beside_a_manifest_that_does_not_run(
+    orbctl: Orbctl, cluster: FakeCluster, home: Path, words: str
+) -> None:
+    cluster.services = [a_service_view(app="web", name="api")]
+    (home / "project/compose.yaml").write_text("services: {web: {image: i}, db: {image: d}}\n")
+    result = orbctl(*words.split())
+    assert "warning: this concerns the app web, not the service web of" in result.stderr
+    assert result.exit_code == 0
+
+
+def test_the_service_of_an_unnamed_manifest_is_shown_under_another_name(
+    orbctl: Orbctl, cluster: FakeCluster, home: Path
+) -> None:
+    cluster.services = [a_service_view()]
+    (home / "project/compose.yaml").write_text("services: {web: {image: i}}\n")
+    result = orbctl("logs", "web")
+    assert "this shows shop.web: there is no app project of this folder" in result.stderr
+    assert (result.exit_code, orbctl("scale", "web=0").exit_code) == (0, 1)
+
+
 def test_the_name_of_an_app_is_not_taken_for_a_release_of_the_app_here(
     orbctl: Orbctl, cluster: FakeCluster, home: Path
 ) -> None:
