@@ -32,3 +32,9 @@ async def test_replicas_that_start_together_ask_the_engine_once():
 
     await tags.protect("app:1", PIN, "default", "web")
     assert store.asked == once * 2
+
+
+async def test_an_image_that_a_manifest_names_by_its_id_gets_a_tag():
+    store = Store()
+    await ImageTags(None, store).protect(PIN, PIN, "default", "web")
+    assert store.asked[-1] == (PIN, "orb.invalid/image:web-orb-newest")

@@ -6,7 +6,7 @@ from typing import Final
 
 from agent.runtime.base import ImageStore, RuntimeFailure
 from agent.runtime.containers.engine import Engine
-from orb.images import is_identity, repository_of
+from orb.images import UNNAMED, is_identity, repository_of
 from orb.spec import DEFAULT_ENVIRONMENT
 
 NEXT: Final = "-orb-next"
@@ -39,6 +39,8 @@ class ImageTags:
         would delete none."""
         if not is_identity(pin):
             image = f"{repository_of(image)}:{PULLED}{service}"
+        elif is_identity(image):  # an ID is no name
+            image = f"{UNNAMED}:{service}"
         name = base_name(image, environment)
         if (name, pin) in self._pending:
             return
