@@ -142,6 +142,7 @@ class Agent:
                 meshing=parts.meshing,
                 task_ports=parts.task_ports,
                 metrics=self._metrics,
+                unreached=self._worker.unreached,
                 knows_containers=self._worker.recovered.is_set,
             )
         )

@@ -26,6 +26,7 @@ class HealthWatch:
         self, tools: Tools, record: TaskRecord, container: Callable[[], Running | None]
     ) -> None:
         self._record, self._container = record, container
+        self._unreached = tools.unreached
         task = record.assignment.task
         self._prober = Prober(tools.runtime, tools.clock, task, ready=record.report.ready)
         self._remark_logged = False
@@ -68,6 +69,7 @@ class HealthWatch:
         report, message = with_facts(self._record.report, seen), "; ".join(filter(None, parts))
         report = replace(report, state=TaskState.RUNNING, ready=ready, message=message)
         self._record.publish(replace(report, unhealthy=is_asked and self._prober.is_given_up))
+        self._unreached.note(self._record, self._prober.unreached)
 
     def _log_remark(self, remark: str) -> None:
         """Log a remark once, even if the task is watched anew."""

@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Final, NamedTuple
 
 from agent import verdict
-from agent.runtime.base import Runtime, RuntimeFailure
+from agent.runtime.base import Runtime, RuntimeFailure, Unreached
 from agent.verdict import Health
 from orb.clock import Clock
 from orb.ids import Millis, TaskId
@@ -59,6 +59,8 @@ class Prober:
         self.health = Health(ready=ready, was_ready=ready)
         self.remark = ""
         """Why the task cannot be probed; empty if it can."""
+        self.unreached = ""
+        """Why *port* gets no connections although the task listens at it; empty if not known."""
         self.is_given_up = False
         """Set when as many consecutive probes failed as the health check allows."""
         self.port: int | None = None
@@ -196,6 +198,7 @@ class Prober:
         except RuntimeFailure:
             return
         self._is_closed = not well
+        self.unreached = answer if isinstance(answer, Unreached) else ""
         if well:
             self.port, self.remark, self._is_reached = None, "", True
         else:

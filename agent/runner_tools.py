@@ -11,6 +11,7 @@ from agent.reporter import Reporter
 from agent.runtime.base import Runtime
 from agent.store import Store
 from agent.task_reports import Lacks
+from agent.unreached_tasks import UnreachedTasks
 from orb.clock import Clock
 from orb.work import Assignment
 
@@ -28,6 +29,7 @@ class Tools:
     lacks: Lacks
     hidden: HiddenContainers
     sidecars: PidSidecars
+    unreached: UnreachedTasks
     request_listing: Callable[[], None]
     """Requests a listing of the containers soon; the result is passed to `Runner.observe`."""
     are_volumes_free: Callable[[Assignment], Awaitable[bool]]

@@ -18,6 +18,7 @@ from agent.runtime.base import Runtime
 from agent.runtime.blocks import Blocks
 from agent.runtime.former_volumes import FormerVolumes
 from agent.runtime.task_ports import TaskPorts
+from agent.unreached_tasks import UnreachedTasks
 from orb.clock import Clock
 from orb.ids import TaskId
 from orb.server_names import ServerNames
@@ -78,6 +79,7 @@ class SessionParts:
     meshing: Meshing = field(default_factory=NoMeshing)
     task_ports: TaskPorts = field(default_factory=TaskPorts)
     metrics: Newest = field(default_factory=Newest)
+    unreached: UnreachedTasks = field(default_factory=UnreachedTasks)
     knows_containers: Callable[[], bool] = lambda: True
     """Whether the runtime has listed its containers. Before, the servers keep what they know of
     this node's networks."""

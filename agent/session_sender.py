@@ -9,6 +9,7 @@ from agent.link import Exchange, Link
 from agent.session_parts import SessionParts
 from agent.witness import Witness
 from orb.concurrency import run_until_set
+from orb.routes import Seen
 from orb.v1 import agent_pb2 as pb
 from orb.v1 import types_pb2
 from orb.wire import to_message
@@ -33,6 +34,8 @@ class SessionSender:
         self._parts = parts
         self._heartbeats = heartbeats
         self._witness = witness
+        self._of_network: Seen | None = None
+        self._seen: Seen | None = None
 
     async def run(self, link: Link, call: SessionCall, facts: NodeFacts, intake: Intake) -> None:
         """Send reports as they arrive, heartbeats, and the facts when they change. Raises
@@ -80,7 +83,7 @@ class SessionSender:
         """Send the version of the applied routes, the request counts, and other observations."""
         if (reached := self._witness.news()) is not None:
             await _send(call, pb.AgentMessage(reached=reached))
-        if (seen := self._parts.network.news()) is not None:
+        if (seen := self._newly_seen()) is not None:
             await _send(call, pb.AgentMessage(seen=to_message(seen, types_pb2.Seen)))
         traffic, waiting = self._parts.network.traffic(), self._parts.network.waiting()
         if traffic or waiting:
@@ -95,6 +98,13 @@ class SessionSender:
         if (measured := self._parts.metrics.take()) is not None:
             metrics = to_message(measured, types_pb2.MetricsReport)
             await _send(call, pb.AgentMessage(metrics=metrics))
+
+    def _newly_seen(self) -> Seen | None:
+        """The report of the network with the tasks that nobody reaches; None if it is not new."""
+        self._of_network = self._parts.network.news() or self._of_network
+        seen = self._of_network and self._parts.unreached.added_to(self._of_network)
+        before, self._seen = self._seen, seen
+        return None if seen == before else seen
 
     async def _send_facts(self, call: SessionCall, known: NodeFacts) -> NodeFacts:
         facts = self._parts.machine.facts

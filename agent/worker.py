@@ -18,6 +18,7 @@ from agent.runner_tools import Tools
 from agent.runtime.base import Running, Runtime, RuntimeFailure
 from agent.store import Kept, Store
 from agent.task_reports import Lacks, recalled
+from agent.unreached_tasks import UnreachedTasks
 from orb.clock import Clock
 from orb.colocation import VOLUMES_FROM, joined_by
 from orb.concurrency import run_beside, run_until_set
@@ -56,6 +57,7 @@ class Worker:
         self._store = store
         self._wake = asyncio.Event()
         self._runners: dict[TaskId, Runner] = {}
+        self.unreached = UnreachedTasks()
         self._tools = Tools(
             runtime=runtime,
             clock=clock,
@@ -66,6 +68,7 @@ class Worker:
             lacks=Lacks(),
             hidden=HiddenContainers(clock),
             sidecars=PidSidecars(runtime, clock, self._runners.values),
+            unreached=self.unreached,
             request_listing=self._wake.set,
             are_volumes_free=self._are_volumes_free,
             missing_joined_service=self._missing_joined_service,

@@ -91,6 +91,13 @@ class LogFile(NamedTuple):
     """Whether the format is that of Docker's driver json-file, else that of supervisor.py."""
 
 
+class Unreached(str):
+    """The answer of a TCP probe if a program listens at the port, but at an address to which no
+    connection is sent."""
+
+    __slots__ = ()
+
+
 class RuntimeFailure(Exception):
     """The runtime could not carry out a request; the message is one line for users."""
 

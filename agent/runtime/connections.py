@@ -14,7 +14,7 @@ from ipaddress import IPv4Address, IPv6Address, ip_address
 from pathlib import Path
 from typing import Final
 
-from agent.runtime.base import RuntimeFailure
+from agent.runtime.base import RuntimeFailure, Unreached
 
 LISTENERS_SHOWN_MAX: Final = 5
 _ESTABLISHED: Final = "01"
@@ -49,7 +49,8 @@ def judged(network: Path, port: int, answer: str, *, is_own: bool) -> tuple[bool
     if has_connections(network, port):
         return True, f"port {port} accepts no connection: its server is busy with others"
     why = where_it_listens(network, port) if is_own else ""
-    return False, f"{answer}; {why}" if why else answer
+    said = f"{answer}; {why}" if why else answer
+    return False, Unreached(said) if isinstance(why, Unreached) else said
 
 
 def is_heard(network: Path | None, port: int, container: str) -> bool:
@@ -84,7 +85,7 @@ def where_it_listens(network: Path, port: int) -> str:
         return "it listens on no port yet"
     own = [address for at, address in listeners if at == port]
     if own and all(address.is_loopback for address in own):
-        return (
+        return Unreached(
             f"it listens on {_shown(own[0], port)}, which only its own container reaches: "
             "let it listen on 0.0.0.0"
         )

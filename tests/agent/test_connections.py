@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.runtime.connections import has_connections, is_heard, is_here, where_it_listens
+from agent.runtime.base import Unreached
+from agent.runtime.connections import has_connections, is_heard, is_here, judged, where_it_listens
 
 HERE = Path("/proc/self/net")
 
@@ -44,6 +45,8 @@ def test_it_is_said_where_a_program_listens(
     (tmp_path / "tcp").write_text(f"  sl  local_address …\n{line}\n")
 
     assert where_it_listens(tmp_path, 3000) == said
+    _, answer = judged(tmp_path, 3000, "refused", is_own=True)
+    assert isinstance(answer, Unreached) is (said == OWN)
 
 
 def test_addresses_of_both_kinds_are_read() -> None:

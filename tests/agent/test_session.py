@@ -21,11 +21,14 @@ from agent.runtime.fake import FakeRuntime
 from agent.runtime.former_volumes import FormerVolumes
 from agent.session import HINTS_FOLLOWED_MAX, Session
 from agent.session_parts import SessionParts
+from agent.store import Kept, MemoryStore
 from agent.streams import REFUSAL, SPARE_FOR_COMMANDS, STREAMS_MAX
+from agent.task_record import TaskRecord
+from agent.unreached_tasks import UnreachedTasks
 from orb.contents import digest_of
 from orb.ids import ServiceKey, TaskId
 from orb.metrics import MetricsReport, NodeMetrics, TaskMetrics
-from orb.routes import Traffic
+from orb.routes import Seen, Traffic
 from orb.v1 import agent_pb2 as pb
 from orb.v1 import types_pb2
 from orb.wire import to_message, to_record
@@ -85,6 +88,7 @@ class Bench:
         self.cluster = MemoryCluster()
         self.images = Answered()
         self.metrics = Newest(self.reporter.wake.set)
+        self.network, self.unreached = NoNetwork(), UnreachedTasks()
         self.session = Session(
             SessionParts(
                 addresses=addresses or ("a:1",),
@@ -98,7 +102,8 @@ class Bench:
                 images=self.images,
                 runtime=self.runtime,
                 duties=self.duties,
-                network=NoNetwork(),
+                network=self.network,
+                unreached=self.unreached,
                 cluster=self.cluster,
                 metrics=self.metrics,
             )
@@ -226,6 +231,22 @@ def test_metrics_are_told_once_in_each_session_and_measured_soon_after_a_task_is
         bench.reporter.put(replace(a_report(1), ready=True))
         await asyncio.sleep(0.1)
         assert bench.metrics.soon.is_set()
+
+    with_bench(story)
+
+
+def test_an_unreached_task_is_told_once_and_so_is_its_recovery() -> None:
+    async def story(bench: Bench) -> None:
+        news = iter([Seen(version=1, settled=1)])
+        bench.network.news = lambda: next(news, None)
+        kept = Kept(an_assignment(1), replace(a_report(1), ready=True))
+        record = TaskRecord(kept, MemoryStore(), bench.reporter, LoopClock())
+        bench.link.say(whole())
+        for why in ("", "it listens on 127.0.0.1:80", ""):
+            bench.unreached.note(record, why)
+            await asyncio.sleep(5)
+        told = [message.seen for message in bench.link.call.sent if message.HasField("seen")]
+        assert [(one.version, len(one.troubles)) for one in told] == [(1, 0), (1, 1), (1, 0)]
 
     with_bench(story)
 

@@ -9,13 +9,14 @@ import pytest
 from agent.contents import Contents
 from agent.files import Files, MemoryFiles
 from agent.reporter import Reporter
-from agent.runtime.base import Running, RuntimeFailure
+from agent.runtime.base import Running, RuntimeFailure, Unreached
 from agent.runtime.fake import FakeRuntime, FakeTimes
 from agent.store import Kept, MemoryStore
 from agent.worker import Worker
 from orb.contents import FileKind, digest_of
 from orb.ids import Millis, TaskId
 from orb.lifecycle import MOVES, TERMINAL, Actor, Desired, TaskState
+from orb.routes import Seen, Trouble
 from orb.spec import ContainerSpec, Healthcheck, Port, TaskSpec, VolumeSpec
 from orb.work import Assignment, BoundPort, Report
 from tests.agent.builders import an_assignment, no_images
@@ -883,3 +884,32 @@ def test_only_ports_that_nobody_declared_are_reported_as_unused(ports: tuple[Por
         return any(report.ports_unused for report in bench.reporter.history[1])
 
     assert run(story()) is (not ports)
+
+
+@pytest.mark.parametrize("kind", [Unreached, str])
+def test_a_ready_task_that_listens_where_nobody_connects_is_a_problem(kind) -> None:
+    """A port that is merely closed is none: a standby may open it only when it takes over."""
+
+    class OnLoopback(FakeRuntime):
+        async def probe(self, _task, test, _timeout_ms):
+            return (False, kind("it listens on 127.0.0.1:80")) if test[0] == "TCP" else (True, "")
+
+    async def main() -> None:
+        bench, plain = Bench(OnLoopback(LoopClock())), an_assignment(1)
+        check = Healthcheck(test=("CMD", "true"))
+        spec = replace(plain.spec, healthcheck=check, ports=(Port(target=80),))
+        task, quiet = replace(plain, spec=spec), Seen(version=1, settled=1)
+        why = "its health check passes, but others do not reach it: it listens on 127.0.0.1:80"
+        async with bench.working() as worker:
+            worker.take([task])
+            await asyncio.sleep(5)
+            assert worker.unreached.added_to(quiet) == quiet  # it is not ready yet
+            await asyncio.sleep(60)
+            found = Trouble(service=task.replica.owner, message=why)
+            expected = (found,) if kind is Unreached else ()
+            assert worker.unreached.added_to(quiet).troubles == expected
+            worker.take([])
+            await asyncio.sleep(5)
+            assert worker.unreached.added_to(quiet) == quiet
+
+    run(main())

@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterable, Mapping
 from ipaddress import ip_address
 from typing import Any
 
+from agent.runtime.base import Unreached
 from agent.runtime.containers.listeners import Listener
 from agent.runtime.docker_endpoints import gateway_rank
 
@@ -32,4 +33,4 @@ def why_unreached(listeners: Iterable[Listener], port: int, unused: Collection[s
             why = f"it listens on {address}:{port} only, but connections arrive on another network"
         else:
             return ""
-    return why and f"{why}: let it listen on 0.0.0.0"
+    return why and Unreached(f"{why}: let it listen on 0.0.0.0")
