@@ -175,6 +175,25 @@ def test_a_credential_helper_that_prints_no_login_is_named(
     )
 
 
+def test_a_credential_helper_has_a_home_under_systemd(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "config.json").write_text('{"credsStore": "pass"}')
+    helper = tmp_path / "docker-credential-pass"
+    helper.write_text(f'#!/bin/sh\necho "$HOME" >{tmp_path}/home\n')
+    helper.chmod(0o755)
+    monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.delenv("HOME", raising=False)
+    engine = Denying(f"unix://{tmp_path}/engine.sock")
+
+    with pytest.raises(RuntimeFailure, match="does not print a login"):
+        asyncio.run(Images(engine).in_registry("web:1", None))
+    asyncio.run(engine.close())
+
+    assert (tmp_path / "home").read_text() == f"{Path.home()}\n"
+
+
 class Tagging(OneImage):
     """An engine that notes the tags that it is asked for, and may refuse them."""
 

@@ -11,6 +11,7 @@ import subprocess
 from base64 import b64decode
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
+from pathlib import Path
 from typing import Any, Final
 
 import docker.auth
@@ -121,11 +122,22 @@ def _first_object(output: bytes) -> dict[str, Any]:
     return {key.lower(): value for key, value in _mapping(found).items()}
 
 
+def _with_home() -> dict[str, str]:
+    """The environment of a helper. It finds its store by HOME, which systemd does not set."""
+    with suppress(RuntimeError):  # the user has no home
+        return {"HOME": str(Path.home()), **os.environ}
+    return dict(os.environ)
+
+
 def _run(program: str, server: str, timeout_s: float) -> tuple[int, bytes]:
     """The exit code and the output of a helper."""
     try:
         helper = subprocess.Popen(  # noqa: S603 - the node's administrator has named it
-            [program, "get"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True
+            [program, "get"],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            env=_with_home(),
+            start_new_session=True,
         )
     except FileNotFoundError as error:
         raise _failure(f"{program} not installed or not available in PATH") from error
