@@ -31,7 +31,9 @@ from agent.store import Store
 from agent.worker import Worker
 from orb.clock import Clock
 from orb.concurrency import run_beside, run_until_set
+from orb.ids import ServiceKey
 from orb.logs import Logger
+from orb.routes import Route
 from orb.server_names import ServerNames
 from orb.work import MESSAGE_CHARACTERS_MAX, NodeFacts, Usage
 
@@ -81,6 +83,8 @@ class AgentParts:
     image_days: int = DAYS_UNUSED
     """Images that no release needs are removed this many days after their last use."""
     network: Network = field(default_factory=NoNetwork)
+    route_of: Callable[[ServiceKey], Route | None] = lambda _: None
+    """Returns the route of a service, if this node knows it."""
     reporter: Reporter = field(default_factory=Reporter)
     cluster: Cluster = field(default_factory=MemoryCluster)
     former_volumes: FormerVolumes = field(default_factory=FormerVolumes)
@@ -112,6 +116,7 @@ class Agent:
         self._worker = Worker(
             parts.runtime, parts.clock, reporter, parts.store, files, self._images
         )
+        self._worker.unreached.route_of = parts.route_of
         self._machine = _Machine(
             parts.facts,
             parts.meter,

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 
 from agent import verdict
 from agent.database_start import awaited_port
@@ -29,6 +30,7 @@ class HealthWatch:
         self._unreached = tools.unreached
         task = record.assignment.task
         self._prober = Prober(tools.runtime, tools.clock, task, ready=record.report.ready)
+        self._prober.ruled_ports = partial(tools.unreached.ruled_ports, record)
         self._remark_logged = False
 
     @property

@@ -291,6 +291,7 @@ def _parts(
         image_folder=config.data / "images",
         image_days=config.image_days,
         network=made.network,
+        route_of=made.route,
         reporter=reporter,
         contents=made.contents,
         blocks=made.blocks,

@@ -4,12 +4,14 @@ A health check that calls `localhost` passes in such a task, so nothing else sho
 is down.
 """
 
+from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
 
 from agent.task_record import TaskRecord
+from orb.ids import ServiceKey
 from orb.lifecycle import TaskState
-from orb.routes import Seen, Trouble
+from orb.routes import Route, Seen, Trouble
 
 UNREACHED: Final = "its health check passes, but others do not reach it"
 SERVICES_MAX: Final = 200
@@ -20,7 +22,13 @@ class UnreachedTasks:
     """Those of one node, with the reasons."""
 
     def __init__(self) -> None:
+        self.route_of: Callable[[ServiceKey], Route | None] = lambda _: None
         self._why: dict[TaskRecord, str] = {}
+
+    def ruled_ports(self, record: TaskRecord) -> list[int]:
+        """The ports of a task to which ingress rules lead; its spec need not name them."""
+        route = self.route_of(record.assignment.replica.owner)
+        return [rule.target for rule in route.rules] if route else []
 
     def note(self, record: TaskRecord, why: str) -> None:
         """Remember why a task is not reached; empty: it is, as far as known."""

@@ -46,11 +46,12 @@ def has_connections(network: Path, port: int) -> bool:
 def judged(network: Path, port: int, answer: str, *, is_own: bool) -> tuple[bool, str]:
     """Explain a port that accepts no connection: whether the task is healthy nevertheless, and the
     problem. *is_own*: the container does not share its network."""
+    why = where_it_listens(network, port) if is_own else ""
+    if isinstance(why, Unreached):  # any connections are its own
+        return False, Unreached(f"{answer}; {why}")
     if has_connections(network, port):
         return True, f"port {port} accepts no connection: its server is busy with others"
-    why = where_it_listens(network, port) if is_own else ""
-    said = f"{answer}; {why}" if why else answer
-    return False, Unreached(said) if isinstance(why, Unreached) else said
+    return False, f"{answer}; {why}" if why else answer
 
 
 def is_heard(network: Path | None, port: int, container: str) -> bool:

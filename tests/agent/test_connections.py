@@ -49,6 +49,14 @@ def test_it_is_said_where_a_program_listens(
     assert isinstance(answer, Unreached) is (said == OWN)
 
 
+def test_a_connection_to_itself_does_not_make_a_server_on_loopback_busy() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as door:
+        port = door.getsockname()[1]
+        with socket.create_connection(("127.0.0.1", port)), door.accept()[0]:
+            well, answer = judged(HERE, port, "refused", is_own=True)
+    assert (well, type(answer)) == (False, Unreached)
+
+
 def test_addresses_of_both_kinds_are_read() -> None:
     with socket.create_server(("::1", 0), family=socket.AF_INET6) as door:
         port = door.getsockname()[1]
