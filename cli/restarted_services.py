@@ -76,7 +76,7 @@ def more_than_named(
     only web; else empty. One-time work must be named beside its app to run again."""
     once = {*_ended(app, views), *awaited(app.services, Condition.COMPLETED)}
     once |= {one.name for one in app.services if one.is_job}
-    if not named or not once.isdisjoint(named) or set(restarted) <= set(named):
+    if once.issuperset(named) or set(restarted) <= set(named):
         return ""
     only = " ".join(f"{app.name}.{name}" for name in named)
     return (

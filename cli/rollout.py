@@ -1,7 +1,8 @@
 """`orbctl rollout`: shows the progress of a release and controls it."""
 
 from contextlib import suppress
-from typing import TYPE_CHECKING, cast
+from itertools import takewhile
+from typing import TYPE_CHECKING, Final, cast
 
 import click
 
@@ -40,6 +41,9 @@ if TYPE_CHECKING:
 
     from cli.client import Client
     from orb.cluster import RolloutView
+
+RELEASES_ASKED: Final = 5
+"""Among so many of the last releases, `pause` looks for a rollback."""
 
 app_argument = click.argument("name", metavar="[APP]", default="", shell_complete=complete_name)
 
@@ -171,11 +175,13 @@ async def _warn_of_paused_rollback(
 ) -> None:
     """The release that a person wanted to stop may just have been replaced by its rollback."""
     with suppress(OrbError):  # the pause holds anyway
-        found = await _releases(client, environment, paused.app, number=str(paused.release))
-        if found and found[0].automatic:
+        found = await _releases(client, environment, paused.app, limit=RELEASES_ASKED)
+        # A `scale` or a new secret takes the place of a rollback and continues it.
+        unfinished = takewhile(lambda one: one.current or one.status == "superseded", found)
+        if back := next((one for one in unfinished if one.automatic), None):
             note(
-                f"warning: release {paused.release} is an automatic rollback, so replicas of the "
-                f"failed version stay\n  → `orbctl rollout resume {paused.app}` completes it"
+                f"warning: this pauses the automatic rollback {back.number}, so replicas of the "
+                f"failed version may stay\n  → `orbctl rollout resume {paused.app}` continues"
             )
 
 

@@ -21,7 +21,7 @@ from controlplane.state.own_commands import (
 )
 from controlplane.state.tables import RULES, State
 from controlplane.state.vocabulary import SINCE, agreed, lacking
-from orb.address_blocks import OFF
+from orb.address_blocks import OFF, span_of
 from orb.clock import Clock
 from orb.errors import OrbError, Unavailable, Unknown
 from orb.logs import Logger
@@ -113,13 +113,25 @@ async def agree_on_networks(
             if command.network in refused or lacking(command, agreed(state)):
                 continue  # a server that is not yet upgraded cannot read it
             try:
-                answer = await proposer.propose(command, author=config.name)
+                answer = _overlap(state, command) or await proposer.propose(
+                    command, author=config.name
+                )
             except (Unavailable, Unknown) as error:
                 attempts.failed(log, "a network is not agreed on yet", error)
-                continue
+                break  # the next one may need its addresses
             if isinstance(answer, Refused):
                 refused[command.network] = None
                 log.error("a network stays as it was", why=answer.why)
+
+
+def _overlap(state: State, command: SetNetwork | SetContainerNetwork) -> Refused | None:
+    """Refuses a configured container network in that of services. The state accepts any: servers
+    also propose the one that nodes already use."""
+    if isinstance(command, SetNetwork) or command.network in {OFF, state.container_network}:
+        return None
+    is_shared = span_of(command.network).overlaps(span_of(state.network))
+    why = f"{command.network} overlaps {state.network}, where services have their addresses"
+    return Refused(why) if is_shared else None
 
 
 def _missing(state: State, config: ServerConfig) -> Iterator[SetNetwork | SetContainerNetwork]:

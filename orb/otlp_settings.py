@@ -9,7 +9,7 @@ from urllib.parse import SplitResult, unquote, urlsplit
 
 Signal = Literal["TRACES", "METRICS", "LOGS"]
 
-_LOGIN: Final = re.compile(r"^(\w+://|).*@", re.DOTALL)
+_LOGIN: Final = re.compile(r"^(?!unix:/)(\s*\w+://|).*@", re.DOTALL)
 _HEADER_NAME: Final = re.compile(r"[0-9a-z_.-]+(?<!-bin)")
 _HEADER_VALUE: Final = re.compile(r"[ -~]*")
 

@@ -51,3 +51,20 @@ def test_it_is_repeated_and_logged_once(agree, arguments, field, monkeypatch):
     run(scene())
     assert str(getattr(state, field)) != before
     assert warning.call_count == 1
+
+
+@pytest.mark.parametrize(("services", "result"), [("", ""), ("10.99.0.0/16", "10.208.0.0/12")])
+def test_containers_get_the_addresses_of_services_only_after_these_have_moved(services, result):
+    machine, clock = Machine(), LoopClock()
+    state = machine.state
+    state.rules, state.words = RULES, SINCE
+    config = Mock(service_network=services, container_network="10.208.0.0/12")
+    config.name, config.container_block, config.mesh = "s1", 24, "auto"
+
+    async def scene():
+        log = Refusing(machine, software=TODAY)
+        work = settings.agree_on_networks(log, state, Proposer(log, clock, state), clock, config)
+        await asyncio.wait([asyncio.ensure_future(work)], timeout=60)
+
+    run(scene())
+    assert state.container_network == result

@@ -174,6 +174,12 @@ def _is_new_version(state: State, before: Release, spec: AppSpec, name: str) -> 
     good = last_done(state, before.app, before.number)
     if good is None or (former := diffs.by_name(good.spec).get(name)) is None:
         return False
+    if (service := state.services.get(ServiceKey(*before.app, name))) is not None:
+        held = (state.tasks_in(replica.key) for replica in state.replicas_in(service.key))
+        running = (task.revision for tasks in held for task in tasks if task.wanted)
+        if older := [revision for revision in running if revision != service.revision]:
+            # It may have got a good version in a release that another service has failed.
+            former = replace(former, task=state.specs[service.key, max(older)])
     had, has = (externals.with_stored_of(one, former).task for one in (before.spec, spec))
     return had != has and not has.runs_as(diffs.by_name(spec)[name].task)
 

@@ -36,5 +36,5 @@ async def test_replicas_that_start_together_ask_the_engine_once():
 
 async def test_an_image_that_a_manifest_names_by_its_id_gets_a_tag():
     store = Store()
-    await ImageTags(None, store).protect(PIN, PIN, "default", "web")
+    await ImageTags(None, store).protect(PIN[:19], PIN, "default", "web")
     assert store.asked[-1] == (PIN, "orb.invalid/image:web-orb-newest")

@@ -221,6 +221,7 @@ def test_a_restart_of_an_app_and_its_service_warns_that_it_is_for_all(
     describe(cluster, loaded(home / "project", text).app, *views)
     told = "warning: this restarts all of shop; `orbctl restart shop.web` restarts only web\n"
     assert told in orbctl("restart", "shop", "web", "-d").stderr
+    assert "all of shop" in orbctl("restart", "shop", "web", "wipe", "-d").stderr
     assert "all of shop" not in orbctl("restart", "shop", "wipe", "-d").stderr
 
 

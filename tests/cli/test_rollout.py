@@ -511,9 +511,12 @@ def test_an_undo_of_a_service_says_that_it_skips_a_certificate(
     assert "`orbctl undo shop web 3 --with-secrets`" in orbctl("undo", "shop", "web", "-d").stderr
 
 
-@pytest.mark.parametrize("automatic", [True, False])
-def test_a_pause_warns_if_it_stops_a_rollback(orbctl, cluster, automatic) -> None:
+@pytest.mark.parametrize(
+    ("status", "warns"), [("rolling", True), ("superseded", True), ("done", False)]
+)
+def test_a_pause_warns_if_it_stops_a_rollback(orbctl, cluster, status, warns) -> None:
     cluster.services = [a_service_view()]
-    cluster.releases = [a_release_view(3, status="rolling", automatic=automatic)]
+    later = [] if status == "rolling" else [a_release_view(4, status="rolling", current=True)]
+    cluster.releases = [*later, a_release_view(3, status=status, automatic=True, current=not later)]
     result = orbctl("rollout", "pause", "shop")
-    assert (result.exit_code, "is an automatic rollback" in result.stderr) == (0, automatic)
+    assert (result.exit_code, "the automatic rollback 3" in result.stderr) == (0, warns)

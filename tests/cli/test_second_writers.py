@@ -231,6 +231,8 @@ def test_a_failed_tool_with_the_image_of_the_database_has_ended(tmp_path: Path) 
     [
         ("pgvector/pgvector", "postgres -c work_mem=1MB", "postgres -c work_mem=2MB"),
         ("postgis/postgis", "postgres /etc/db.conf", None),
+        ("postgres", "bash -e -c 'exec gosu db postgres'", None),
+        ("mongo", "numactl --interleave=all mongod", None),
         ("mariadb", "mysqld --max-connections=100", None),
         ("redis", "sh -c 'rm -f x; exec /usr/bin/redis-server /a.conf'", "redis-server /b.conf"),
         ("cockroachdb/cockroach", "start-single-node --cache=1GB", "start-single-node --cache=2GB"),

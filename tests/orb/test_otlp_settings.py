@@ -168,3 +168,4 @@ def test_a_login_in_the_address_does_not_reach_grpc(scheme: str, login: str) -> 
     endpoint = f"{scheme}{login}collector:4317"
     assert without_login(endpoint) == f"{scheme}collector:4317"
     assert place_of(endpoint).netloc == "collector:4317"
+    assert without_login("unix:///run/otel@1/socket") == "unix:///run/otel@1/socket"

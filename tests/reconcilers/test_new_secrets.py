@@ -329,3 +329,32 @@ def test_a_new_secret_does_not_resume_a_version_that_has_failed(*, v1_has_secret
         )
         toy.run(120)
         assert served(toy) == [1]
+
+
+def test_a_corrected_secret_reaches_a_version_of_a_release_that_another_service_has_failed() -> (
+    None
+):
+    def apply(db_image: str, web_image: str) -> None:
+        web = a_service_spec("web", update=UpdateConfig(failure_action=FailureAction.CONTINUE))
+        services = (
+            replace(one, task=replace(one.task, container=replace(one.task.container, image=image)))
+            for one, image in ((with_secret(UpdateOrder.STOP_FIRST), db_image), (web, web_image))
+        )
+        app = an_app_with_files(*services, external=("pass",))
+        toy.do(ApplyApp(environment="default", spec=app))
+        toy.run(900, 5_000)
+
+    def behaviour(task: Task) -> Report | None:
+        is_bad = task.revision == (3 if task.replica.service == "db" else 2)
+        return failed(task) if is_bad else None
+
+    toy = Toy(behaviour=behaviour)
+    set_secret(toy, b"1")
+    apply("v1", "w1")
+    apply("v2", "w2")
+    set_secret(toy, b"bad")
+    toy.run(200)
+    assert toy.release()[1] is ReleaseStatus.PAUSED
+    set_secret(toy, b"good")
+    toy.run(200)
+    assert 4 in served(toy)

@@ -39,7 +39,7 @@ class ImageTags:
         would delete none."""
         if not is_identity(pin):
             image = f"{repository_of(image)}:{PULLED}{service}"
-        elif is_identity(image):  # an ID is no name
+        elif repository_of(image) == "sha256":  # an ID, or its beginning, is no name
             image = f"{UNNAMED}:{service}"
         name = base_name(image, environment)
         if (name, pin) in self._pending:
