@@ -180,10 +180,15 @@ def _names_everywhere(service: Service) -> tuple[str, str]:
 def networks_of(service: Service) -> tuple[str, ...]:
     """The networks of the service, in order. A network with an explicit name is shared by all that
     use it. With a `network_mode`, there are none, and nothing isolates the service."""
-    container = service.spec.task.container
+    return networks_in(service.spec)
+
+
+def networks_in(spec: ServiceSpec) -> tuple[str, ...]:
+    """Like `networks_of`, for a service of a manifest."""
+    container = spec.task.container
     if container.networking.mode:
         return ()
-    outside = {spec.name: spec.outside for spec in container.networking.networks if spec.outside}
+    outside = {one.name: one.outside for one in container.networking.networks if one.outside}
     names = container.networks or (DEFAULT_NETWORK,)
     return tuple(f"/{outside[name]}" if name in outside else name for name in names)
 
