@@ -10,6 +10,7 @@ from controlplane.api.paused_services import why_down_in_pause
 from controlplane.api.replicas import message_of
 from controlplane.api.traffic import (
     is_published,
+    only_failures,
     published_views,
     rule_views,
     traffic_view,
@@ -77,6 +78,7 @@ def service_view(look: Look, service: Service) -> ServiceView:
     spec, count, seen = service.spec, count_of(look, service), look.survey
     down = "" if count.ready else why_down_in_pause(seen, service)
     why = (why_not(seen, service, count) + _cause(look, service)).removeprefix("; ")
+    failures = only_failures(look.proxies, service) if count.ready else ""
     return ServiceView(
         environment=service.key.environment,
         app=service.key.app,
@@ -95,7 +97,7 @@ def service_view(look: Look, service: Service) -> ServiceView:
         names=names_of(service),
         rules=rule_views(service),
         traffic=traffic_view(look.state, look.proxies, service.key),
-        troubles=troubles_of_service(look.proxies, service.key),
+        troubles=(*troubles_of_service(look.proxies, service.key), *filter(None, [failures])),
         keeps=without_name(service),
         failed=count.failed,
         displaced=look.displaced_by(service.key),

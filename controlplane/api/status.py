@@ -28,7 +28,7 @@ from controlplane.api.paused_services import why_no_return
 from controlplane.api.rollouts import under_way
 from controlplane.api.services import is_in_trouble, services, why_it_cannot_wake, why_nowhere
 from controlplane.api.shown_problems import Group, shown_first
-from controlplane.api.traffic import problems, refusal, unanswered
+from controlplane.api.traffic import only_failures, problems, refusal, unanswered
 from controlplane.api.unmoved_sidecars import why_unmoved
 from controlplane.dispatcher.cloned_machines import CLONE_WAITS_S, Twins
 from controlplane.reconcilers.silent_nodes import DOWN_AFTER_MS
@@ -196,6 +196,8 @@ def _of_service(look: Look, survey: Survey, view: ServiceView) -> Iterator[str]:
     key = ServiceKey(view.environment, view.app, view.name)
     if refused := refusal(look.state, look.proxies, key):
         yield f"{_name(view)}: {refused}"
+    elif view.ready and (failed := only_failures(look.proxies, look.state.services[key])):
+        yield f"{_name(view)}: {failed}"
     if unknown := look.unknown_lags.get(key):
         yield f"{_name(view)}: {unknown}"
     if asleep := why_it_cannot_wake(look, view):

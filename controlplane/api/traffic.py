@@ -21,6 +21,8 @@ NO_PROXY = "no proxy: apt-get install haproxy, unless the agent has `proxy = off
 NAMES_MAX = 5
 """Nodes named in one line; the rest are counted."""
 
+FAILURES_MIN: Final = 20
+"""Fewer failed requests do not show that a version answers none."""
 SAME_LINES_MAX: Final = 5
 """A problem of more nodes is one line: the status has room for few."""
 
@@ -90,6 +92,18 @@ def refusal(state: State, proxies: Proxies, service: ServiceKey) -> str:
     if reported := troubles_of_service(proxies, service):  # such as a limit of open requests
         advice = f"a proxy may be the cause ({reported[0]}); if not, {advice}"
     return f"it is ready, but its last {outage.requests} requests reached no replica; {advice}"
+
+
+def only_failures(proxies: Proxies, service: Service) -> str:
+    """A message if the current version has failed all its recent requests, as when it speaks TLS
+    where the proxy speaks HTTP. Its health check need not show that."""
+    seen = proxies.measured.get((service.key, service.revision))
+    if seen is None or not FAILURES_MIN <= seen.requests <= seen.errors:
+        return ""
+    return (
+        f"all {seen.requests:,} recent requests to its current version have failed; check its "
+        "output with `orbctl logs`, and the protocol at its port"
+    )
 
 
 def troubles_of_service(proxies: Proxies, service: ServiceKey) -> tuple[str, ...]:

@@ -182,3 +182,20 @@ def test_requests_that_were_refused_while_the_nodes_were_silent_are_no_problem()
     outage = Outage(first=NOW, since=NOW, last=back, requests=20)
     look = looking(state, Proxies(outages={WEB: outage}))
     assert [one for one in status(look, Filter()).problems if "requests" in one] == []
+
+
+@pytest.mark.parametrize(
+    ("revision", "requests", "errors", "is_told"),
+    [(1, 20, 20, True), (1, 19, 19, False), (1, 200, 199, False), (7, 20, 20, False)],
+)
+def test_a_ready_version_that_fails_all_requests_is_a_problem(revision, requests, errors, is_told):
+    measured = {(WEB, revision): Measured(requests=requests, errors=errors)}
+    look = looking(a_scene(), Proxies(measured=measured, measured_ms=20_000))
+    said = (
+        "all 20 recent requests to its current version have failed; check its output with "
+        "`orbctl logs`, and the protocol at its port"
+    )
+    found = [one for one in status(look, Filter()).problems if "requests" in one]
+    assert found == [f"shop.web: {said}"] * is_told
+    (web,) = services(look, Filter(service="web"))
+    assert web.troubles == (said,) * is_told
