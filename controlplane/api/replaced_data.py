@@ -5,7 +5,7 @@ Nothing is deleted, but the service starts without its data and looks healthy.
 
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from posixpath import normpath
+from posixpath import join, normpath
 from typing import Final
 
 from controlplane.api.nodes import listed
@@ -21,6 +21,8 @@ _STAYS: Final = "Orb does not copy it, and it stays where it is"
 _DATA_STAYS: Final = "Its data stays in the former one"
 _MADE_BY_ORB: Final = re.compile(r"orb-[0-9a-f]{6}-")
 _POSTGRES: Final = re.compile(r"(?:(?:^|/)(?:postgres|postgis):|[-:]pg)(\d{1,3})")
+_REDIS: Final = re.compile(r"(^|[/-])(redis|valkey)$")
+_DIR: Final = re.compile(r"--dir ['\"]?([^\s'\"]+)")
 _OWN_FOLDER_SINCE: Final = 18
 _OLDER_PGDATA: Final = "/var/lib/postgresql/data"
 
@@ -138,6 +140,28 @@ def _pgdata(task: TaskSpec) -> str:
     return _OLDER_PGDATA if is_older or not database_mounts(task) else "the default path"
 
 
+def _other_redis_folder(old: TaskSpec, task: TaskSpec, name: str) -> Iterator[str]:
+    """Redis keeps its files in its working directory, unless `--dir` or its config file says so."""
+    before, after = _redis_folder(old), _redis_folder(task)
+    mounts = (one.target for one in task.container.mounts)
+    has_files = any(f"{before}/".startswith(f"{top}/") for top in mounts)
+    if before and after and before != after and has_files:
+        yield (
+            f"warning: {name} looks for its files at {after}, no longer at {before}, so it may "
+            f"start without its data. {_STAYS}"
+        )
+
+
+def _redis_folder(task: TaskSpec) -> str:
+    """Empty for another image, or if a config file may name the folder."""
+    container = task.container
+    command = " ".join((*(container.entrypoint or ()), *(container.command or ())))
+    named = _DIR.findall(command)
+    if not _REDIS.search(repository_of(container.image)) or (".conf" in command and not named):
+        return ""
+    return normpath(join("/data", container.working_dir, *named[-1:]))
+
+
 def _left_by_mode(state: State, service: Service, new: ServiceSpec) -> Iterator[str]:
     """A global service that becomes replicated keeps its lowest numbers, not its newest data."""
     task = service.spec.task
@@ -184,6 +208,7 @@ def _replaced(state: State, service: Service, task: TaskSpec, name: str) -> Iter
             yield f"warning: {name} no longer gets its data at {folder} from {what}. {_STAYS}"
     yield from _other_parts(service.spec.task, mounts, name)
     yield from _other_pgdata(service, task, name)
+    yield from _other_redis_folder(service.spec.task, task, name)
 
 
 def _other_parts(old: TaskSpec, mounts: Mapping[str, Mount], name: str) -> Iterator[str]:

@@ -126,6 +126,9 @@ def _ingress(node: Node, context: Context) -> Ingress | None:
         place = entries["path"].node.place
         remedy = f"Write {excerpt('/' + path)}."
         context.problems.error(place, f"`path` must start with `/`, not {excerpt(path)}", remedy)
+    if path.endswith("*"):
+        remedy = f"Write {excerpt(path.rstrip('*/') or '/')}: a path includes everything below it."
+        context.problems.warn(entries["path"].node.place, "`*` in a `path` is no wildcard", remedy)
     port = values.optional(entries, "port", lambda n, w: values.integer(n, w, 1, PORT_MAX))
     return Ingress(
         host=ascii_host(host),

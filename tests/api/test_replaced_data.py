@@ -347,3 +347,23 @@ def test_a_version_with_another_default_folder_gets_a_warning(image, warns):
         f"it starts without its data. {STAYS}"
     )
     assert notes([postgres("db", data)], [postgres("db", data, image)]) == [warning] * warns
+
+
+@pytest.mark.parametrize(
+    ("image", "change", "warns"),
+    [
+        ("redis:7", {"command": ("redis-server", "--dir", "/srv")}, True),
+        ("valkey/valkey", {"working_dir": "/srv"}, True),
+        ("redis:7", {"command": ("--dir", "/data/"), "working_dir": "/srv"}, False),
+        ("redis:7", {"command": ("/etc/redis.conf",), "working_dir": "/srv"}, False),
+        ("app", {"working_dir": "/srv"}, False),
+    ],
+)
+def test_another_folder_for_redis_gets_a_warning(image, change, warns):
+    old = postgres("db", volume("d", target="/data"), image)
+    new = replace(old, task=replace(old.task, container=replace(old.task.container, **change)))
+    warning = (
+        "warning: db looks for its files at /srv, no longer at /data, so it may start without its "
+        f"data. {STAYS}"
+    )
+    assert notes([old], [new]) == [warning] * warns

@@ -212,3 +212,10 @@ def test_a_mistyped_or_misplaced_key_gets_a_warning(tmp_path: Path, body: str, s
 def test_an_anchor_at_the_top_is_no_mistyped_key(tmp_path: Path, key: str) -> None:
     services = "services: {web: {image: i, x-orb: *low}}"
     assert warnings_of(tmp_path, f"{key}: &low {{priority: low}}\n{services}") == []
+
+
+@pytest.mark.parametrize(("path", "count"), [("/api/*", 1), ("/*", 1), ("/a*b", 0)])
+def test_a_path_that_looks_like_a_pattern_gets_a_warning(tmp_path, path, count) -> None:
+    ingress = f"x-orb: {{ingress: {{host: a.example, path: '{path}'}}}}"
+    found = loaded(tmp_path, f"services: {{web: {{image: i, expose: [80], {ingress}}}}}")
+    assert [each.message for each in found.warnings] == ["`*` in a `path` is no wildcard"] * count
