@@ -3,9 +3,10 @@
 import asyncio
 from collections.abc import Callable
 from dataclasses import replace
-from functools import partial
+from typing import Final
 
 from agent import verdict
+from agent.called_ports import CalledPorts
 from agent.database_start import awaited_port
 from agent.probing import Prober, ingress_of
 from agent.runner_tools import Tools
@@ -15,7 +16,12 @@ from agent.task_reports import with_facts
 from orb.concurrency import run_until_set
 from orb.lifecycle import TaskState
 from orb.logs import Logger
+from orb.spec import Protocol
 from orb.work import first_tcp_port
+
+UNCHECKED_WAITS_S: Final = (1, 2, 4, 8, 16, 32)
+"""The waits before the ports of a task without a check are tried; the last one repeats while it
+listens elsewhere."""
 
 log = Logger("runner")
 
@@ -27,10 +33,11 @@ class HealthWatch:
         self, tools: Tools, record: TaskRecord, container: Callable[[], Running | None]
     ) -> None:
         self._record, self._container = record, container
-        self._unreached = tools.unreached
+        self._unreached, self._has_sidecars = tools.unreached, tools.has_sidecars
         task = record.assignment.task
         self._prober = Prober(tools.runtime, tools.clock, task, ready=record.report.ready)
-        self._prober.ruled_ports = partial(tools.unreached.ruled_ports, record)
+        self._ports = CalledPorts(tools.runtime, tools.clock, task)
+        self._prober.if_ready, self._clock = self._try_ports, tools.clock
         self._remark_logged = False
 
     @property
@@ -50,6 +57,8 @@ class HealthWatch:
         self._publish(is_asked=check is not None and not seen.is_gone, seen=seen)
         self._log_remark(seen.remark)
         if check is None or seen.is_gone:
+            if not seen.is_gone:
+                await run_until_set(changed, self._try_unchecked())
             await changed.wait()
             return False
         asking = self._prober.until_dead(
@@ -59,6 +68,25 @@ class HealthWatch:
             ingress=lambda: ingress_of(self._record.assignment, self._record.report),
         )
         return await run_until_set(changed, asking)
+
+    async def _try_unchecked(self) -> None:
+        """Try the ports of a task without a check for a minute, and while there is a problem."""
+        waits = list(UNCHECKED_WAITS_S)
+        while waits or self._ports.why_unreached:
+            await self._clock.sleep(waits.pop(0) if waits else UNCHECKED_WAITS_S[-1])
+            await self._try_ports()
+            self._unreached.note(self._record, self._ports.why_unreached)
+
+    async def _try_ports(self) -> None:
+        """A sidecar may call the ports of the image on loopback."""
+        assignment, seen = self._record.assignment, self._container()
+        declared = (one.target for one in assignment.spec.ports if one.protocol is Protocol.TCP)
+        named = [*self._unreached.ruled_ports(self._record), *declared]
+        bound = seen.ports if seen and not named else ()
+        others = [one.container for one in bound if one.protocol == "tcp"]
+        await self._ports.look(
+            named, [] if others and self._has_sidecars(assignment.task) else others
+        )
 
     def _publish(self, *, is_asked: bool, seen: Running | None = None) -> None:
         """Report that the task runs, with its health and any remark for users; also what is new in
@@ -71,7 +99,7 @@ class HealthWatch:
         report, message = with_facts(self._record.report, seen), "; ".join(filter(None, parts))
         report = replace(report, state=TaskState.RUNNING, ready=ready, message=message)
         self._record.publish(replace(report, unhealthy=is_asked and self._prober.is_given_up))
-        self._unreached.note(self._record, self._prober.unreached)
+        self._unreached.note(self._record, self._ports.why_unreached)
 
     def _log_remark(self, remark: str) -> None:
         """Log a remark once, even if the task is watched anew."""

@@ -3,12 +3,12 @@
 Only an answer of the task counts: a slow engine says nothing about its health.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import Final, NamedTuple
 
 from agent import verdict
-from agent.runtime.base import Runtime, RuntimeFailure, Unreached
+from agent.runtime.base import Runtime, RuntimeFailure
 from agent.verdict import Health
 from orb.clock import Clock
 from orb.ids import Millis, TaskId
@@ -27,8 +27,6 @@ DATABASE_PORT_MS: Final = Millis(60_000)
 """The same for a known database. Its first start runs scripts before it opens the port."""
 KILLING_WAITS_MS: Final = Millis(240_000)
 """The same for a check that kills. Twice this time is within the usual deadline of a release."""
-RULED_MAX: Final = 3
-"""Closed ports of ingress rules that are tried after one probe."""
 UNANSWERED_MAX: Final = 2
 """Consecutive probes without a result after which users are told; the engine may just be busy."""
 REPORTED_WITHIN_MS: Final = Millis(10_000)
@@ -61,11 +59,6 @@ class Prober:
         self.health = Health(ready=ready, was_ready=ready)
         self.remark = ""
         """Why the task cannot be probed; empty if it can."""
-        self.ruled_ports: Callable[[], Iterable[int]] = tuple
-        """Returns the ports to which ingress rules lead now."""
-        self._unreached: dict[int, str] = {}
-        """For the tried ports, why they get no connections although the task listens at them."""
-        self._open_ruled: set[int] = set()
         self.is_given_up = False
         """Set when as many consecutive probes failed as the health check allows."""
         self.port: int | None = None
@@ -75,6 +68,8 @@ class Prober:
         """The port that the image names; it counts if the manifest names none."""
         self.is_database = False
         """Whether *image_port* is that of a database which may run scripts first."""
+        self.if_ready: Callable[[], Awaitable[None]] | None = None
+        """Awaited before each result of a ready task is told."""
         self._is_closed = False
         """Whether the task is well, but its port accepted no connection."""
         self._is_reached = False
@@ -85,11 +80,6 @@ class Prober:
         self._started_at: Millis | None = None
         self._since: Millis | None = None
         """The same in monotonic time: the wall clock may be changed meanwhile."""
-
-    @property
-    def unreached(self) -> str:
-        """Why a port gets no connections although the task listens at it; empty if unknown."""
-        return next(filter(None, self._unreached.values()), "")
 
     def begin(self, started_at: Millis | None, image_port: int | None = None) -> None:
         """Start with a container that has run since then; results of an earlier run are dropped."""
@@ -116,7 +106,12 @@ class Prober:
             if not (await self._awaits_ingress(check, ingress()) or await self._awaits_port(check)):
                 await self._ask(check)
             self.is_given_up = verdict.is_dead(check, self.health)
-            tell()
+            await self._tell(tell)
+
+    async def _tell(self, tell: Callable[[], None]) -> None:
+        if self.health.ready and self.if_ready is not None:
+            await self.if_ready()
+        tell()
 
     async def _wait(self, check: Healthcheck, tell: Callable[[], None]) -> None:
         """Wait for the next probe, and *tell* what changes meanwhile about the port."""
@@ -131,7 +126,7 @@ class Prober:
             before = self.remark
             await self._reach(check)
             if self.remark != before:
-                tell()
+                await self._tell(tell)
         await self._clock.sleep(left / 1000)
 
     async def _awaits_ingress(self, check: Healthcheck, port: IngressPort) -> bool:
@@ -184,7 +179,6 @@ class Prober:
         self._unanswered, self.remark, self._is_closed = 0, "", False
         if well:
             await self._reach(check)
-            await self._reach_ruled(check)
             # `kill` itself ends with 0: the program gets as long again to end.
             if self._is_early(check, is_longer=check.kills) and await self._is_shut():
                 self.health = replace(self.health, asked=self.health.asked + 1)
@@ -209,25 +203,10 @@ class Prober:
         except RuntimeFailure:
             return
         self._is_closed = not well
-        self._unreached[self.port] = answer if isinstance(answer, Unreached) else ""
         if well:
             self.port, self.remark, self._is_reached = None, "", True
         else:
             self.remark = answer
-
-    async def _reach_ruled(self, check: Healthcheck) -> None:
-        """Try the ports of ingress rules until they are open. This never affects readiness."""
-        ruled = set() if check.test[0] == "TCP" else {*self.ruled_ports()} - {0}
-        kept = {*ruled, self.port}
-        self._unreached = {port: why for port, why in self._unreached.items() if port in kept}
-        for port in sorted(ruled - self._open_ruled - {self.port})[:RULED_MAX]:
-            try:
-                well, answer = await self._runtime.probe(self._task, ("TCP", str(port)), REACH_MS)
-            except RuntimeFailure:
-                return
-            self._unreached[port] = answer if isinstance(answer, Unreached) else ""
-            if well:
-                self._open_ruled.add(port)
 
     def _is_early(self, check: Healthcheck, *, is_longer: bool = False) -> bool:
         """Whether Docker would not have asked yet. Until then a success does not count while the

@@ -13,6 +13,7 @@ from agent.store import Store
 from agent.task_reports import Lacks
 from agent.unreached_tasks import UnreachedTasks
 from orb.clock import Clock
+from orb.ids import TaskId
 from orb.work import Assignment
 
 
@@ -36,3 +37,5 @@ class Tools:
     """Whether no older task of the same replica may still use this task's volumes."""
     missing_joined_service: Callable[[Assignment], str]
     """The service whose container this task joins and that does not run yet; empty if all run."""
+    has_sidecars: Callable[[TaskId], bool]
+    """Whether other tasks join the container of this one."""

@@ -1,8 +1,4 @@
-"""Tells the servers of ready tasks that listen where no connection arrives.
-
-A health check that calls `localhost` passes in such a task, so nothing else shows that its service
-is down.
-"""
+"""Tells the servers of ready tasks that listen where no connection arrives."""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -13,7 +9,7 @@ from orb.ids import ServiceKey
 from orb.lifecycle import TaskState
 from orb.routes import Route, Seen, Trouble
 
-UNREACHED: Final = "its health check passes, but others do not reach it"
+UNREACHED: Final = "it counts as ready, but a port does not answer"
 SERVICES_MAX: Final = 200
 """Reported services; users would not read a longer list."""
 

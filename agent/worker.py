@@ -72,6 +72,9 @@ class Worker:
             request_listing=self._wake.set,
             are_volumes_free=self._are_volumes_free,
             missing_joined_service=self._missing_joined_service,
+            has_sidecars=lambda task: any(
+                task in x.beside.values() for x in self._runners.values()
+            ),
         )
         self._unassigned: dict[TaskId, Running] = {}
         self._spared: set[TaskId] = set()

@@ -98,6 +98,12 @@ class Unreached(str):
     __slots__ = ()
 
 
+class AtOtherPort(str):
+    """The answer of a TCP probe if the container listens only at other ports."""
+
+    __slots__ = ()
+
+
 class RuntimeFailure(Exception):
     """The runtime could not carry out a request; the message is one line for users."""
 

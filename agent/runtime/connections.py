@@ -14,7 +14,7 @@ from ipaddress import IPv4Address, IPv6Address, ip_address
 from pathlib import Path
 from typing import Final
 
-from agent.runtime.base import RuntimeFailure, Unreached
+from agent.runtime.base import AtOtherPort, RuntimeFailure, Unreached
 
 LISTENERS_SHOWN_MAX: Final = 5
 _ESTABLISHED: Final = "01"
@@ -51,7 +51,7 @@ def judged(network: Path, port: int, answer: str, *, is_own: bool) -> tuple[bool
         return False, Unreached(f"{answer}; {why}")
     if has_connections(network, port):
         return True, f"port {port} accepts no connection: its server is busy with others"
-    return False, f"{answer}; {why}" if why else answer
+    return False, type(why)(f"{answer}; {why}") if why else answer
 
 
 def is_heard(network: Path | None, port: int, container: str) -> bool:
@@ -94,7 +94,7 @@ def where_it_listens(network: Path, port: int) -> str:
         return ""
     shown = sorted({_shown(address, at) for at, address in listeners})[:LISTENERS_SHOWN_MAX]
     remedy = f"name that port in `expose` or `ports`, or let it listen on {port}"
-    return f"it listens on {', '.join(shown)}: {remedy}"
+    return AtOtherPort(f"it listens on {', '.join(shown)}: {remedy}")
 
 
 def _sockets(network: Path) -> Iterator[list[str]]:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.runtime.base import Unreached
+from agent.runtime.base import AtOtherPort, Unreached
 from agent.runtime.connections import has_connections, is_heard, is_here, judged, where_it_listens
 
 HERE = Path("/proc/self/net")
@@ -46,7 +46,7 @@ def test_it_is_said_where_a_program_listens(
 
     assert where_it_listens(tmp_path, 3000) == said
     _, answer = judged(tmp_path, 3000, "refused", is_own=True)
-    assert isinstance(answer, Unreached) is (said == OWN)
+    assert type(answer) is {OWN: Unreached, OTHER: AtOtherPort}.get(said, str)
 
 
 def test_a_connection_to_itself_does_not_make_a_server_on_loopback_busy() -> None:

@@ -8,7 +8,7 @@ from functools import partial
 import pytest
 
 from agent.probing import Prober
-from agent.runtime.base import RuntimeFailure, Unreached, without_room
+from agent.runtime.base import RuntimeFailure, without_room
 from agent.runtime.fake import FakeRuntime
 from orb.ids import Millis, TaskId
 from orb.spec import Healthcheck
@@ -89,26 +89,6 @@ def test_a_port_that_opens_after_the_first_probe_is_seen_before_the_next_one() -
         await asyncio.sleep(30)
         asking.cancel()
         assert said == ["it listens on port 8080", ""]
-
-    run(main())
-
-
-def test_the_port_of_an_ingress_is_tried_until_it_is_reached_or_the_rule_has_gone() -> None:
-    class OnLoopback(FakeRuntime):
-        async def probe(self, _task, test, _timeout_ms):
-            return (False, Unreached("on loopback")) if test == ("TCP", "81") else (True, "")
-
-    async def main() -> None:
-        clock, ruled = LoopClock(), [80, 81]
-        prober = Prober(OnLoopback(clock), clock, TaskId(1), ready=False)
-        prober.ruled_ports = lambda: ruled
-        asking = asyncio.ensure_future(prober.until_dead(CHECK, lambda: None))
-        await asyncio.sleep(5)
-        assert (prober.health.ready, prober.unreached) == (True, "on loopback")
-        ruled.pop()
-        await asyncio.sleep(5)
-        asking.cancel()
-        assert prober.unreached == ""
 
     run(main())
 

@@ -886,8 +886,9 @@ def test_only_ports_that_nobody_declared_are_reported_as_unused(ports: tuple[Por
     assert run(story()) is (not ports)
 
 
+@pytest.mark.parametrize("test", [("CMD", "true"), ("NONE",)])
 @pytest.mark.parametrize("kind", [Unreached, str])
-def test_a_ready_task_that_listens_where_nobody_connects_is_a_problem(kind) -> None:
+def test_a_ready_task_that_listens_where_nobody_connects_is_a_problem(kind, test) -> None:
     """A port that is merely closed is none: a standby may open it only when it takes over."""
 
     class OnLoopback(FakeRuntime):
@@ -896,14 +897,12 @@ def test_a_ready_task_that_listens_where_nobody_connects_is_a_problem(kind) -> N
 
     async def main() -> None:
         bench, plain = Bench(OnLoopback(LoopClock())), an_assignment(1)
-        check = Healthcheck(test=("CMD", "true"))
+        check = Healthcheck(test=test)
         spec = replace(plain.spec, healthcheck=check, ports=(Port(target=80),))
         task, quiet = replace(plain, spec=spec), Seen(version=1, settled=1)
-        why = "its health check passes, but others do not reach it: it listens on 127.0.0.1:80"
+        why = "it counts as ready, but a port does not answer: it listens on 127.0.0.1:80"
         async with bench.working() as worker:
             worker.take([task])
-            await asyncio.sleep(5)
-            assert worker.unreached.added_to(quiet) == quiet  # it is not ready yet
             await asyncio.sleep(60)
             found = Trouble(service=task.replica.owner, message=why)
             expected = (found,) if kind is Unreached else ()
