@@ -179,7 +179,7 @@ def _is_new_version(state: State, before: Release, spec: AppSpec, name: str) -> 
         running = (task.revision for tasks in held for task in tasks if task.wanted)
         if older := [revision for revision in running if revision != service.revision]:
             # It may have got a good version in a release that another service has failed.
-            former = replace(former, task=state.specs[service.key, max(older)])
+            former = replace(former, task=state.specs[service.key, min(older)])
     had, has = (externals.with_stored_of(one, former).task for one in (before.spec, spec))
     return had != has and not has.runs_as(diffs.by_name(spec)[name].task)
 

@@ -358,3 +358,23 @@ def test_a_corrected_secret_reaches_a_version_of_a_release_that_another_service_
     set_secret(toy, b"good")
     toy.run(200)
     assert 4 in served(toy)
+
+
+def test_no_number_of_new_secrets_resumes_a_version_that_one_replica_has_got() -> None:
+    def behaviour(task: Task) -> Report | None:
+        is_bad = task.revision == 2 and first.setdefault(2, task.replica) != task.replica
+        return failed(task) if is_bad else None
+
+    first, toy = {}, Toy(behaviour=behaviour)
+    set_secret(toy, b"1")
+    update = UpdateConfig(parallelism=1, failure_action=FailureAction.PAUSE)
+    web = replace(with_secret(UpdateOrder.START_FIRST), replicas=4, update=update)
+    for image in ("v1", "v2"):
+        task = replace(web.task, container=replace(web.task.container, image=image))
+        app = an_app_with_files(replace(web, task=task), external=("pass",))
+        toy.do(ApplyApp(environment="default", spec=app))
+        toy.run(200)
+    for content in (b"2", b"3"):
+        set_secret(toy, content)
+        toy.run(200)
+        assert (served(toy), toy.release()[1]) == ([1, 1, 1, 2], ReleaseStatus.PAUSED)
