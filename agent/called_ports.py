@@ -4,8 +4,8 @@ A health check that calls `localhost` also passes if the program listens only th
 port than the manifest says. The result never affects readiness.
 """
 
+import asyncio
 from collections.abc import Sequence
-from contextlib import suppress
 from typing import Final
 
 from agent.probing import REACH_MS
@@ -29,27 +29,34 @@ class CalledPorts:
         self._open: set[int] = set()
         self._wait_s, self._next_at = 1, 0.0
 
-    async def look(self, named: Sequence[int], others: Sequence[int]) -> None:
+    async def look(
+        self, named: Sequence[int], others: Sequence[int], *, has_sidecars: bool = False
+    ) -> None:
         """Try the *named* ports. Without any, try *others*, such as those of the image; one open
-        port is enough then, and clients may know a further one."""
-        ports = list(dict.fromkeys(filter(None, named or others)))[:PORTS_MAX]
-        closed = [port for port in ports if port not in self._open]
+        port is enough then, and clients may know a further one. Sidecars may call those on
+        loopback, or open a named port later."""
+        every = list(dict.fromkeys(filter(None, named or (() if has_sidecars else others))))
+        closed = [port for port in every[:PORTS_MAX] if port not in self._open]
         if not self.why_unreached and (not closed or self._clock.monotonic() < self._next_at):
             return
         self._next_at = self._clock.monotonic() + self._wait_s
         self._wait_s = min(self._wait_s * 2, WAIT_SECONDS_MAX)
-        with suppress(RuntimeFailure):  # the engine's trouble says nothing about the task
-            answers = [await self._answer(port) for port in closed]
-            # Beside an open port, a closed one may be that of a debugger which is switched off.
-            is_shut = self._open.isdisjoint(ports)
-            counts: dict[type, object] = {
-                Unreached: named or is_shut,
-                AtOtherPort: named and is_shut,
-            }
-            self.why_unreached = next((one for one in answers if counts.get(type(one))), "")
+        answers = await asyncio.gather(*map(self._answer, closed))
+        if None in answers:  # the engine's trouble says nothing about the task
+            return
+        # Beside an open port, a closed one may be that of a debugger which is switched off.
+        is_shut = len(every) <= PORTS_MAX and self._open.isdisjoint(every)
+        counts: dict[type, object] = {
+            Unreached: named or is_shut,
+            AtOtherPort: named and is_shut and not has_sidecars,
+        }
+        self.why_unreached = next((one for one in answers if one and counts.get(type(one))), "")
 
-    async def _answer(self, port: int) -> str:
-        is_open, answer = await self._runtime.probe(self._task, ("TCP", str(port)), REACH_MS)
+    async def _answer(self, port: int) -> str | None:
+        try:
+            is_open, answer = await self._runtime.probe(self._task, ("TCP", str(port)), REACH_MS)
+        except RuntimeFailure:
+            return None
         if is_open:
             self._open.add(port)
         return "" if is_open else answer

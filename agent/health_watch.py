@@ -38,6 +38,7 @@ class HealthWatch:
         self._prober = Prober(tools.runtime, tools.clock, task, ready=record.report.ready)
         self._ports = CalledPorts(tools.runtime, tools.clock, task)
         self._prober.if_ready, self._clock = self._try_ports, tools.clock
+        self._first_ruled: frozenset[int] = frozenset()
         self._remark_logged = False
 
     @property
@@ -78,15 +79,14 @@ class HealthWatch:
             self._unreached.note(self._record, self._ports.why_unreached)
 
     async def _try_ports(self) -> None:
-        """A sidecar may call the ports of the image on loopback."""
+        """A port that an ingress gets after the start may be meant only for the next version."""
         assignment, seen = self._record.assignment, self._container()
-        declared = (one.target for one in assignment.spec.ports if one.protocol is Protocol.TCP)
-        named = [*self._unreached.ruled_ports(self._record), *declared]
-        bound = seen.ports if seen and not named else ()
-        others = [one.container for one in bound if one.protocol == "tcp"]
-        await self._ports.look(
-            named, [] if others and self._has_sidecars(assignment.task) else others
-        )
+        ruled = self._unreached.ruled_ports(self._record)
+        self._first_ruled = self._first_ruled or frozenset(ruled)
+        named = [port for port in ruled if port in self._first_ruled]
+        named += (one.target for one in assignment.spec.ports if one.protocol is Protocol.TCP)
+        others = [one.container for one in (seen.ports if seen else ()) if one.protocol == "tcp"]
+        await self._ports.look(named, others, has_sidecars=self._has_sidecars(assignment.task))
 
     def _publish(self, *, is_asked: bool, seen: Running | None = None) -> None:
         """Report that the task runs, with its health and any remark for users; also what is new in

@@ -73,7 +73,7 @@ class Worker:
             are_volumes_free=self._are_volumes_free,
             missing_joined_service=self._missing_joined_service,
             has_sidecars=lambda task: any(
-                task in x.beside.values() for x in self._runners.values()
+                task in one.beside.values() for one in self._runners.values() if one.beside
             ),
         )
         self._unassigned: dict[TaskId, Running] = {}

@@ -17,9 +17,9 @@ from orb.mentions import aliases_in, plain
 from orb.spec import AppSpec, Condition, ServiceSpec
 
 WARNINGS_MAX: Final = 10
-_NAME: Final = r"([\w.-]{1,253})"
+_NAME: Final = r"([\w.-]{1,253}+)"
 _HOST: Final = re.compile(
-    rf"://(?:[^/@\s]{{0,500}}@)?{_NAME}(?![\w.:-]{{0,500}}@)|(?<![\w./-]){_NAME}:\d+(?![\w.@-])"
+    rf"(?<!s3)(?<!gs)://(?:[^/@\s]{{0,500}}+@)?+{_NAME}|(?<![\w./-]){_NAME}:\d\d++(?![\w.@-])"
     rf"|(?:(?<!\S)-h |host(?:name)?[= ]){_NAME}",
     re.IGNORECASE,
 )
@@ -34,11 +34,14 @@ def notes_on_lost_names(state: State, app: AppKey, spec: AppSpec) -> tuple[str, 
     """A warning for each name that services of *spec* call, and reach only before the release."""
     if (now := releases.current(state, app)) is None:
         return ()
-    before, had, has = diffs.by_name(now.spec), _holders(now.spec), _holders(spec)
+    before, after = diffs.by_name(now.spec), diffs.by_name(spec)
+    if all(name in after and _place(one) == _place(after[name]) for name, one in before.items()):
+        return ()
+    had, has = _holders(now.spec), _holders(spec)
     callers: dict[str, list[str]] = {}
     for new in spec.services:
         old = before.get(new.name)
-        if old is None or new.task.container.networking.mode:
+        if old is None or new.task.container.networking.mode in {"host", "none", "bridge"}:
             continue
         for name in _called_by(new, has):
             if _reaches(old, had.get(name, ())) and not _reaches(new, has.get(name, ())):
@@ -59,17 +62,27 @@ def _warning(name: str, callers: list[str], *, is_gone: bool) -> str:
     )
 
 
+def _names(service: ServiceSpec) -> set[str]:
+    own = (service.name, service.task.container.hostname)
+    return {*map(plain, own), *aliases_in(service)} - {""}
+
+
+def _place(service: ServiceSpec) -> tuple[set[str], tuple[str, ...]]:
+    return _names(service), networks_in(service)
+
+
 def _holders(app: AppSpec) -> _Holders:
     found: dict[str, list[ServiceSpec]] = {}
     for one in app.services:
-        for name in {plain(one.name), plain(one.task.container.hostname), *aliases_in(one)} - {""}:
+        for name in _names(one):
             found.setdefault(name, []).append(one)
     return found
 
 
 def _reaches(caller: ServiceSpec, holders: Iterable[ServiceSpec]) -> bool:
+    """A sidecar has no networks of its own, and counts as being on all."""
     own = set(networks_in(caller))
-    return any(not (theirs := networks_in(one)) or not own.isdisjoint(theirs) for one in holders)
+    return any(not (own and theirs) or own & {*theirs} for theirs in map(networks_in, holders))
 
 
 def _called_by(service: ServiceSpec, holders: _Holders) -> set[str]:

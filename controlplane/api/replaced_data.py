@@ -22,7 +22,7 @@ _DATA_STAYS: Final = "Its data stays in the former one"
 _MADE_BY_ORB: Final = re.compile(r"orb-[0-9a-f]{6}-")
 _POSTGRES: Final = re.compile(r"(?:(?:^|/)(?:postgres|postgis):|[-:]pg)(\d{1,3})")
 _REDIS: Final = re.compile(r"(^|[/-])(redis|valkey)$")
-_DIR: Final = re.compile(r"--dir ['\"]?([^\s'\"]+)")
+_DIR: Final = re.compile(r"--dir ['\"]?([^\s'\";&|]+)")
 _OWN_FOLDER_SINCE: Final = 18
 _OLDER_PGDATA: Final = "/var/lib/postgresql/data"
 
@@ -153,11 +153,13 @@ def _other_redis_folder(old: TaskSpec, task: TaskSpec, name: str) -> Iterator[st
 
 
 def _redis_folder(task: TaskSpec) -> str:
-    """Empty for another image, or if a config file may name the folder."""
+    """Empty for another program, or if a config file or a variable may name the folder."""
     container = task.container
     command = " ".join((*(container.entrypoint or ()), *(container.command or ())))
     named = _DIR.findall(command)
     if not _REDIS.search(repository_of(container.image)) or (".conf" in command and not named):
+        return ""
+    if "$" in "".join(named) or ("-cli" in command and "-server" not in command):
         return ""
     return normpath(join("/data", container.working_dir, *named[-1:]))
 

@@ -39,6 +39,7 @@ class Ports:
         ([80, 90], {80: MOVED}, ""),
         ([], {70: MOVED, 71: MOVED}, ""),
         ([80], {80: CLOSED}, ""),
+        ([*range(1, 10)], dict.fromkeys(range(1, 9), MOVED), ""),
         ([80], {80: RuntimeFailure("the engine is busy")}, ""),
     ],
 )
@@ -75,3 +76,15 @@ def test_an_open_port_is_tried_once_and_a_closed_one_ever_less_often(answers, tr
         return runtime.asked
 
     assert run(main()) == tries
+
+
+@pytest.mark.parametrize(
+    ("named", "answer", "why"), [([80], LOOPBACK, LOOPBACK), ([80], MOVED, ""), ([], LOOPBACK, "")]
+)
+def test_sidecars_may_open_a_port_later_or_call_one_on_loopback(named, answer, why):
+    async def main():
+        ports = CalledPorts(Ports({80: answer}), LoopClock(), TaskId(1))
+        await ports.look(named, [80], has_sidecars=True)
+        return ports.why_unreached
+
+    assert run(main()) == why

@@ -9,14 +9,14 @@ import pytest
 from agent.contents import Contents
 from agent.files import Files, MemoryFiles
 from agent.reporter import Reporter
-from agent.runtime.base import Running, RuntimeFailure, Unreached
+from agent.runtime.base import AtOtherPort, Running, RuntimeFailure, Unreached
 from agent.runtime.fake import FakeRuntime, FakeTimes
 from agent.store import Kept, MemoryStore
 from agent.worker import Worker
 from orb.contents import FileKind, digest_of
 from orb.ids import Millis, TaskId
 from orb.lifecycle import MOVES, TERMINAL, Actor, Desired, TaskState
-from orb.routes import Seen, Trouble
+from orb.routes import Route, Rule, Seen, Trouble
 from orb.spec import ContainerSpec, Healthcheck, Port, TaskSpec, VolumeSpec
 from orb.work import Assignment, BoundPort, Report
 from tests.agent.builders import an_assignment, no_images
@@ -910,5 +910,27 @@ def test_a_ready_task_that_listens_where_nobody_connects_is_a_problem(kind, test
             worker.take([])
             await asyncio.sleep(5)
             assert worker.unreached.added_to(quiet) == quiet
+
+    run(main())
+
+
+@pytest.mark.parametrize(("first", "problems"), [(8000, 0), (9000, 1)])
+def test_a_task_is_not_blamed_for_a_port_that_its_ingress_gets_later(first, problems) -> None:
+    class At8000(FakeRuntime):
+        async def probe(self, _task, test, _timeout_ms):
+            return test != ("TCP", "9000"), AtOtherPort("it listens on port 8000")
+
+    async def main() -> None:
+        bench, plain, targets = Bench(At8000(LoopClock())), an_assignment(1), [first]
+        service = plain.replica.owner
+        bench.worker.unreached.route_of = lambda _: Route(
+            service=service, place=2, rules=(Rule(target=targets[-1]),)
+        )
+        async with bench.working() as worker:
+            worker.take([replace(plain, spec=replace(plain.spec, healthcheck=CHECK))])
+            await asyncio.sleep(5)
+            targets.append(9000)
+            await asyncio.sleep(70)
+            assert len(worker.unreached.added_to(Seen(version=1, settled=1)).troubles) == problems
 
     run(main())

@@ -49,6 +49,8 @@ def notes(before, after):
         ({"command": ("client", "-h", "cache")}, True),
         ({"environment": {"URL": "redis://cache:word@far.example/cache"}}, False),
         ({"environment": {"URL": "https://cache.example.com:443"}}, False),
+        ({**CALLS, "networking": Networking(mode="service:vpn")}, True),
+        ({"environment": {"QUEUES": "high:5,cache:2", "STORE": "s3://cache/in"}}, False),
         ({"environment": {"DRIVER": "cache", "ALLOWED_HOSTS": "cache"}}, False),
         ({"command": ("artisan", "cache:clear", "cache")}, False),
         ({**CALLS, "networking": Networking(extra_hosts=("cache:10.0.0.1",))}, False),
@@ -56,7 +58,8 @@ def notes(before, after):
 )
 def test_a_rename_warns_only_of_words_that_are_hosts(settings, calls):
     web = service("web", **settings)
-    assert notes([web, service("cache")], [web, service("kv")]) == (GONE,) * calls
+    stay = [web, service("vpn")]
+    assert notes([*stay, service("cache")], [*stay, service("kv")]) == (GONE,) * calls
 
 
 @pytest.mark.parametrize("name", [{"networking": ALIAS}, {"container_name": "cache"}])

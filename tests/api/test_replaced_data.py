@@ -356,6 +356,9 @@ def test_a_version_with_another_default_folder_gets_a_warning(image, warns):
         ("valkey/valkey", {"working_dir": "/srv"}, True),
         ("redis:7", {"command": ("--dir", "/data/"), "working_dir": "/srv"}, False),
         ("redis:7", {"command": ("/etc/redis.conf",), "working_dir": "/srv"}, False),
+        ("redis:7", {"command": ("sh", "-c", 'redis-server --dir "$D"')}, False),
+        ("redis:7", {"command": ("sh", "-c", "redis-server --dir /data; sync")}, False),
+        ("redis:7", {"command": ("redis-cli", "save"), "working_dir": "/srv"}, False),
         ("app", {"working_dir": "/srv"}, False),
     ],
 )
