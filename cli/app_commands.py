@@ -7,6 +7,7 @@ import click
 from cli.app_here import app_of_this_folder
 from cli.apply import announce, release_option, report_and_wait, wait_for_release
 from cli.completion import complete_name
+from cli.deletion_warnings import warn_of_deletion
 from cli.down_nodes import warning_of_unreached_nodes
 from cli.formatting import count
 from cli.namesakes import note_deletion_of_namesake
@@ -259,6 +260,7 @@ def delete(scope: Scope, *, app: str, yes: bool, detach: bool, timeout: float) -
     )
     for_service = "`orbctl scale {}=0` stops the service"
     scope.run(lambda client: refuse_service_of_here(client, environment, app, for_service))
+    scope.run(lambda client: warn_of_deletion(client, environment, app))
     confirm(
         f"This stops {app} in {environment}: {count(services, 'service')} with "
         f"{count(replicas, 'replica')}. It deletes the app's releases and keeps its named "

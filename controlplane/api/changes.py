@@ -20,6 +20,7 @@ from controlplane.api.kept_settings import with_kept_settings
 from controlplane.api.label_effects import effects_of_labels
 from controlplane.api.leader_proposer import Propose
 from controlplane.api.look import Look
+from controlplane.api.lost_names import notes_on_lost_names, spec_now
 from controlplane.api.majorities import risks_of_change, warnings_of
 from controlplane.api.node_requests import labels_command, remove_command, rename_command
 from controlplane.api.one_time_work import (
@@ -169,8 +170,10 @@ class Changes:
         await check_former_images(state, self._images, command)
         async with self._turns.lock:
             await checks.check_undo(state, command)
+            old = spec_now(state, command.app)
             reply = await self._released(state, command.app, command, request, author, trace)
         notes = notes_on_certificates(state, command.app) if reply.changed else ()
+        notes += notes_on_lost_names(state, command.app, old, spec_now(state, command.app))
         self._warnings.add(request, notes)
         reply.changes.extend(notes)
         return reply

@@ -1,105 +1,130 @@
-"""Warns if a release takes a name from a service that still calls it.
+"""Warns if a change of an app takes a name or a certificate from services that still use it.
 
-Such a caller keeps running and usually passes its health check, so the release succeeds.
+These keep running and usually pass their health checks, so nothing else shows it.
 """
 
-import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator
 from typing import Final
 
-from controlplane.api.nodes import listed
-from controlplane.api.overlaps.names import shared_networks
+from controlplane.api.called_names import (
+    Directory,
+    has_shared_network,
+    hosts_of,
+    names_of,
+    texts_of,
+)
+from controlplane.api.nodes import full_name, listed
 from controlplane.routing.derive import networks_in
 from controlplane.state import diffs, releases
 from controlplane.state.tables import State
-from orb.ids import AppKey
-from orb.mentions import aliases_in, plain
+from orb.ids import AppKey, ServiceKey
+from orb.mentions import plain
 from orb.spec import AppSpec, Condition, ServiceSpec
+from orb.traffic import TLS_AUTO, TLS_OFF
 
 WARNINGS_MAX: Final = 10
-_NAME: Final = r"([\w.-]{1,253}+)"
-_HOST: Final = re.compile(
-    rf"(?<!s3)(?<!gs)://(?:[^/@\s]{{0,500}}+@)?+{_NAME}|(?<![\w./-]){_NAME}:\d\d++(?![\w.@-])"
-    rf"|(?:(?<!\S)-h |host(?:name)?[= ]){_NAME}",
-    re.IGNORECASE,
-)
-"""A name in a URL, before a port, or after an option such as `--host`."""
-_FOR_HOSTS: Final = re.compile(r"(?<!ALLOWED_)(HOST(NAME)?|ADDR(ESS)?|SERVER)S?$", re.IGNORECASE)
-"""Variables whose whole value names hosts."""
 
-_Holders = Mapping[str, list[ServiceSpec]]
+_Call = tuple[AppKey, ServiceSpec, ServiceSpec, str]
+"""The app, the calling service before and after the change, and the name."""
 
 
-def notes_on_lost_names(state: State, app: AppKey, spec: AppSpec) -> tuple[str, ...]:
-    """A warning for each name that services of *spec* call, and reach only before the release."""
-    if (now := releases.current(state, app)) is None:
-        return ()
-    before, after = diffs.by_name(now.spec), diffs.by_name(spec)
-    if all(name in after and _place(one) == _place(after[name]) for name, one in before.items()):
-        return ()
-    had, has = _holders(now.spec), _holders(spec)
-    callers: dict[str, list[str]] = {}
-    for new in spec.services:
-        old = before.get(new.name)
-        if old is None or new.task.container.networking.mode in {"host", "none", "bridge"}:
-            continue
-        for name in _called_by(new, has):
-            if _reaches(old, had.get(name, ())) and not _reaches(new, has.get(name, ())):
-                callers.setdefault(name, []).append(new.name)
-    first = sorted(callers.items())[:WARNINGS_MAX]
-    return tuple(_warning(name, names, is_gone=name not in has) for name, names in first)
+def spec_now(state: State, app: AppKey) -> AppSpec:
+    """The app as it is declared; without services if there is none."""
+    now = releases.current(state, app)
+    return AppSpec(name=app.app, services=()) if now is None else now.spec
 
 
-def _warning(name: str, callers: list[str], *, is_gone: bool) -> str:
-    if is_gone:
+def notes_on_lost_names(state: State, app: AppKey, old: AppSpec, new: AppSpec) -> tuple[str, ...]:
+    """The warnings for a change of *app* from *old* to *new*; other apps are as in the *state*."""
+    found = (*_of_names(state, app, old, new), *_of_certificates(state, app, old, new))
+    return found[:WARNINGS_MAX]
+
+
+def _of_names(state: State, app: AppKey, old: AppSpec, new: AppSpec) -> Iterator[str]:
+    if not (changed := _changed_names(old, new)):
+        return
+    others = {key: spec_now(state, key) for key in state.apps if key != app}
+    before, after = Directory({**others, app: old}), Directory({**others, app: new})
+    calls = [*_own_calls(app, old, new)]
+    calls += (one for key, spec in others.items() for one in _calls_of(key, spec, app, changed))
+    callers: dict[tuple[str, str], list[str]] = {}
+    for key, was, caller, name in calls:
+        had = before.reached(key, was, name)
+        if had and (effect := _effect(after, key, caller, name, had, is_plain=name in changed)):
+            shown = caller.name if key == app else full_name(ServiceKey(*key, caller.name))
+            callers.setdefault((name, effect), []).append(shown)
+    for (name, effect), names in sorted(callers.items()):
+        yield f"warning: calls of {listed(sorted(names))} to {name} {effect}"
+
+
+def _effect(
+    after: Directory,
+    app: AppKey,
+    caller: ServiceSpec,
+    name: str,
+    had: set[ServiceKey],
+    *,
+    is_plain: bool,
+) -> str:
+    """What becomes of calls that *had* reached these services; empty if they stay in their app.
+    *is_plain*: the name does not end with that of an app."""
+    has, owners = after.reached(app, caller, name), {one.owner for one in had}
+    if strangers := sorted(one for one in has if one.owner not in owners):
         return (
-            f"warning: no service has the name {name} any more, but the variables or the command "
-            f"of {listed(callers)} still call it. Change these, or keep it as a network alias"
+            f"{'also' if had <= has else 'now'} reach {listed([*map(full_name, strangers)])}. Add "
+            f"the app that is meant, as in {name}.{strangers[0].app}"
         )
-    return (
-        f"warning: {listed(callers)} can no longer reach {name}: they share no network after this "
-        "release. Check their `networks`"
+    if has:
+        return ""
+    if any(after.holders(one, name) for one in (app, *owners)):
+        return "will fail: they share no network any more. Check their `networks`"
+    if is_plain and "." in name:  # an alias such as a public domain has its usual address again
+        return ""
+    return "will fail: no service has that name any more. Change the variable or command"
+
+
+def _changed_names(old: AppSpec, new: AppSpec) -> set[str]:
+    """The names whose networks or services change. An added service only matters if it is on a
+    shared network."""
+    had, has = (
+        {(name, one.name, networks_in(one)) for one in services for name in names_of(one)}
+        for services in (old.services, new.services)
     )
+    shared = {one.name for one in new.services if has_shared_network(one)}
+    return {name for name, _, _ in had - has} | {name for name, x, _ in has - had if x in shared}
 
 
-def _names(service: ServiceSpec) -> set[str]:
-    own = (service.name, service.task.container.hostname)
-    return {*map(plain, own), *aliases_in(service)} - {""}
+def _own_calls(app: AppKey, old: AppSpec, new: AppSpec) -> Iterator[_Call]:
+    """The hosts of the services that stay, and the servers that they depend on."""
+    before = diffs.by_name(old)
+    for one in (one for one in new.services if one.name in before):
+        needs = (x.service for x in one.depends_on if x.condition is not Condition.COMPLETED)
+        for name in {*hosts_of(one), *map(plain, needs)}:
+            yield app, before[one.name], one, name
 
 
-def _place(service: ServiceSpec) -> tuple[set[str], tuple[str, ...]]:
-    return _names(service), networks_in(service)
+def _calls_of(key: AppKey, spec: AppSpec, called: AppKey, changed: set[str]) -> Iterator[_Call]:
+    """The calls of another app that may lead to the *called* one. Most services are skipped after
+    one search: a cluster has thousands."""
+    for one in spec.services:
+        if has_shared_network(one) or f".{called.app}" in "\n".join(texts_of(one)).lower():
+            hosts = (x for x in hosts_of(one) if x in changed or f".{called.app}" in x)
+            yield from ((key, one, one, name) for name in hosts)
 
 
-def _holders(app: AppSpec) -> _Holders:
-    found: dict[str, list[ServiceSpec]] = {}
-    for one in app.services:
-        for name in _names(one):
-            found.setdefault(name, []).append(one)
-    return found
+def _of_certificates(state: State, app: AppKey, old: AppSpec, new: AppSpec) -> Iterator[str]:
+    """The secret of one service is the certificate for all paths of its host."""
+    for host in sorted(_with_secret(old) - _with_secret(new)):
+        hosted = state.hosted.get(host, {})
+        others = {key: rules for key, rules in hosted.items() if key.owner != app}
+        has_own = any(x.tls not in {TLS_AUTO, TLS_OFF} for rules in others.values() for x in rules)
+        if others and not has_own:
+            yield (
+                f"warning: {listed(sorted(map(full_name, others)))} will no longer show the "
+                f"certificate of {app.app} for {host}. To keep it, name its secret in `tls` there"
+            )
 
 
-def _reaches(caller: ServiceSpec, holders: Iterable[ServiceSpec]) -> bool:
-    """A sidecar has no networks of its own, and counts as being on all."""
-    own = set(networks_in(caller))
-    return any(not (own and theirs) or own & {*theirs} for theirs in map(networks_in, holders))
-
-
-def _called_by(service: ServiceSpec, holders: _Holders) -> set[str]:
-    """Its hosts and the servers that it depends on, without names that may lead out of the app."""
-    fixed = {plain(one.partition(":")[0]) for one in service.task.container.networking.extra_hosts}
-    hosts = {plain(one) for one in _hosts(service)} - fixed
-    is_open = bool(shared_networks(service))
-    inner = {one for one in hosts if one in holders or not (is_open or "." in one)}
-    needs = (one.service for one in service.depends_on if one.condition is not Condition.COMPLETED)
-    return inner | {name for name in map(plain, needs) if name in holders}
-
-
-def _hosts(service: ServiceSpec) -> Iterator[str]:
-    container = service.task.container
-    command = " ".join((*(container.entrypoint or ()), *(container.command or ())))
-    for text in (command, *container.environment.values()):
-        yield from (found[found.lastindex or 0] for found in _HOST.finditer(text))
-    for name, text in container.environment.items():
-        if _FOR_HOSTS.search(name):
-            yield from text.replace(",", " ").split()
+def _with_secret(app: AppSpec) -> set[str]:
+    rules = (rule for one in app.services for rule in one.ingress)
+    return {rule.host for rule in rules if rule.tls not in {TLS_AUTO, TLS_OFF}}

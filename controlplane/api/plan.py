@@ -18,10 +18,11 @@ from controlplane.api.checks import (
 from controlplane.api.former_images import check_former_images
 from controlplane.api.given_up_data import given_up, warnings_of_return
 from controlplane.api.kept_settings import with_kept_settings
+from controlplane.api.lost_names import notes_on_lost_names, spec_now
 from controlplane.api.majorities import risks_of_change, warnings_of
 from controlplane.api.outside_volumes import notes_on_outside_volumes
 from controlplane.api.replaced_data import notes_on_other_apps, notes_on_replaced_data
-from controlplane.api.requests import app_named, apply_command, undo_command
+from controlplane.api.requests import app_named, app_of, apply_command, undo_command
 from controlplane.api.secret_certificates import notes_on_certificates
 from controlplane.api.setup_steps import warnings_of_early_steps
 from controlplane.api.sidecar_folders import notes_on_sidecar_folders
@@ -58,6 +59,8 @@ class Plans:
 
     async def plan(self, request: pb.PlanRequest) -> pb.PlanReply:
         """The effects of the change. Raises the errors that the change itself would raise."""
+        if request.WhichOneof("change") == "delete":
+            return await self._of_deletion(app_of(request.delete))
         command, app = _change(request)
         notes: tuple[str, ...] = ()
         async with nullcontext() if request.checks_only else self._turn:
@@ -86,6 +89,13 @@ class Plans:
                 view = replace(view, notes=(*view.notes, why))
             view = replace(view, notes=(*view.notes, *notes))
         return pb.PlanReply(plan=to_message(view, types_pb2.PlanView))
+
+    async def _of_deletion(self, app: AppKey) -> pb.PlanReply:
+        state = (await self._reading.look(stale=False)).state
+        now = spec_now(state, app)
+        notes = notes_on_lost_names(state, app, now, replace(now, services=()))
+        plan = types_pb2.PlanView(environment=app.environment, app=app.app, notes=notes)
+        return pb.PlanReply(plan=plan)
 
 
 def _change(request: pb.PlanRequest) -> tuple[ApplyApp | UndoRelease, AppKey]:

@@ -3,7 +3,7 @@
 from controlplane.api.checks import notes_on_data_elsewhere, notes_on_shared_folders
 from controlplane.api.drained_returns import notes_on_drained_returns
 from controlplane.api.early_answers import notes_on_early_answers
-from controlplane.api.lost_names import notes_on_lost_names
+from controlplane.api.lost_names import notes_on_lost_names, spec_now
 from controlplane.api.one_time_work import notes_on_other_secrets, notes_on_repeated_work
 from controlplane.api.overlaps.judge import notes_on_overlaps
 from controlplane.state.tables import State
@@ -21,5 +21,5 @@ def notes_on_spec(state: State, app: AppKey, spec: AppSpec) -> tuple[str, ...]:
         *notes_on_repeated_work(state, app, spec),
         *notes_on_other_secrets(state, app, spec),
         *notes_on_early_answers(state, app, spec),
-        *notes_on_lost_names(state, app, spec),
+        *notes_on_lost_names(state, app, spec_now(state, app), spec),
     )

@@ -179,14 +179,16 @@ class SteerReply(_message.Message):
     def __init__(self, release: _Optional[int] = ..., changed: _Optional[bool] = ..., services: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class PlanRequest(_message.Message):
-    __slots__ = ("apply", "undo", "checks_only")
+    __slots__ = ("apply", "undo", "delete", "checks_only")
     APPLY_FIELD_NUMBER: _ClassVar[int]
     UNDO_FIELD_NUMBER: _ClassVar[int]
+    DELETE_FIELD_NUMBER: _ClassVar[int]
     CHECKS_ONLY_FIELD_NUMBER: _ClassVar[int]
     apply: ApplyRequest
     undo: UndoRequest
+    delete: _types_pb2.AppKey
     checks_only: bool
-    def __init__(self, apply: _Optional[_Union[ApplyRequest, _Mapping]] = ..., undo: _Optional[_Union[UndoRequest, _Mapping]] = ..., checks_only: _Optional[bool] = ...) -> None: ...
+    def __init__(self, apply: _Optional[_Union[ApplyRequest, _Mapping]] = ..., undo: _Optional[_Union[UndoRequest, _Mapping]] = ..., delete: _Optional[_Union[_types_pb2.AppKey, _Mapping]] = ..., checks_only: _Optional[bool] = ...) -> None: ...
 
 class PlanReply(_message.Message):
     __slots__ = ("plan",)

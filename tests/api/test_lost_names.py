@@ -4,21 +4,21 @@ from dataclasses import replace
 
 import pytest
 
+from controlplane.api.lost_names import notes_on_lost_names
 from controlplane.api.spec_notes import notes_on_spec
-from orb.container import Endpoint, Networking
-from orb.spec import Condition, Dependency
+from controlplane.state.commands import ApplyApp
+from controlplane.state.tables import State
+from orb.container import Endpoint, Networking, NetworkSpec
+from orb.ids import ServiceKey
+from orb.spec import AppSpec, Condition, Dependency
+from orb.traffic import Ingress
 from tests.factories import a_service_spec, an_app_spec
 from tests.reconcilers.join_histories import SHOP
 from tests.reconcilers.settling import Toy
 
-GONE = (
-    "warning: no service has the name cache any more, but the variables or the command of web "
-    "still call it. Change these, or keep it as a network alias"
-)
-APART = (
-    "warning: web can no longer reach cache: they share no network after this release. Check "
-    "their `networks`"
-)
+NO_NAME = "will fail: no service has that name any more. Change the variable or command"
+NO_NETWORK = "will fail: they share no network any more. Check their `networks`"
+GONE, APART = (f"warning: calls of web to cache {effect}" for effect in (NO_NAME, NO_NETWORK))
 CALLS = {"environment": {"URL": "redis://cache"}}
 ALIAS = Networking(endpoints=(Endpoint(network="default", aliases=("cache",)),))
 
@@ -82,3 +82,69 @@ def test_other_names_count_like_that_of_the_service(name):
 def test_a_service_that_leaves_the_network_of_its_callers_gets_a_warning(web, calls):
     after = [web, service("cache", networks=("back",))]
     assert notes([web, service("cache")], after) == (APART,) * calls
+
+
+def on_lan(name, **container):
+    networking = Networking(networks=(NetworkSpec(name="lan", outside_name="lan"),))
+    return service(name, networks=("default", "lan"), networking=networking, **container)
+
+
+def beside_blog(blog, before, after):
+    toy = Toy()
+    toy.do(ApplyApp(environment="default", spec=an_app_spec(*blog, name="blog")))
+    if before:
+        toy.apply_app(*before)
+    return notes_on_spec(toy.state, SHOP, AppSpec(name="shop", services=tuple(after)))
+
+
+@pytest.mark.parametrize("name", ["cache.shop", "cache.shop.default.orb"])
+@pytest.mark.parametrize(
+    ("after", "effect"),
+    [
+        ([service("kv")], NO_NAME),
+        ([], NO_NAME),
+        ([service("cache", networks=("back",))], NO_NETWORK),
+        ([service("cache", networks=("back", "default"))], ""),
+    ],
+)
+def test_callers_in_other_apps_are_named(name, after, effect):
+    blog = [service("web", environment={"URL": f"redis://{name}:6379"}), service("cache")]
+    said = (f"warning: calls of blog.web to {name} {effect}",) * bool(effect)
+    assert beside_blog(blog, [service("cache")], after) == said
+
+
+@pytest.mark.parametrize(
+    ("after", "effect"), [(on_lan("kv"), NO_NAME), (service("cache"), NO_NETWORK)]
+)
+def test_so_are_those_that_call_a_plain_name_on_a_shared_network(after, effect):
+    said = (f"warning: calls of blog.web to cache {effect}",)
+    assert beside_blog([on_lan("web", **CALLS)], [on_lan("cache")], [after]) == said
+
+
+def test_a_rename_that_leads_calls_to_another_app_gets_a_warning():
+    web = on_lan("web", **CALLS)
+    said = (
+        "warning: calls of web to cache now reach blog.cache. Add the app that "
+        "is meant, as in cache.blog"
+    )
+    assert beside_blog([on_lan("cache")], [web, on_lan("cache")], [web, on_lan("kv")]) == (said,)
+
+
+def test_a_new_app_does_not_concern_callers_that_have_their_own_service():
+    blog = [on_lan("web", **CALLS), on_lan("cache")]
+    assert beside_blog(blog, [], [on_lan("cache")]) == ()
+
+
+@pytest.mark.parametrize(("tls", "warns"), [("auto", True), ("off", True), ("own", False)])
+def test_another_app_that_loses_the_certificate_of_its_host_is_named(tls, warns):
+    state = State()
+    state.hosted["a.example"] = {
+        ServiceKey("default", "blog", "api"): (Ingress(host="a.example", path="/api", tls=tls),)
+    }
+    old = an_app_spec(replace(service("web"), ingress=(Ingress(host="a.example", tls="site"),)))
+    said = (
+        "warning: blog.api will no longer show the certificate of shop for a.example. To keep it, "
+        "name its secret in `tls` there"
+    )
+    assert notes_on_lost_names(state, SHOP, old, an_app_spec(service("web"))) == (said,) * warns
+    assert notes_on_lost_names(state, SHOP, old, old) == ()

@@ -447,6 +447,27 @@ def test_a_project_whose_folder_was_renamed_is_told_of_its_old_app(tmp_path: Pat
     assert likes not in later
 
 
+def test_an_undo_and_the_plan_of_a_deletion_name_callers_in_other_apps(tmp_path: Path) -> None:
+    task = a_service_spec().task
+    calls = replace(task.container, environment={"DB_HOST": "db.shop"})
+    web, db = a_service_spec(), a_service_spec("db")
+    blog = an_app_spec(replace(web, task=replace(task, container=calls)), name="blog")
+
+    async def story(served: Serving) -> tuple[list[str], list[str]]:
+        control, shop = served.control(), types_pb2.AppKey(environment="default", app="shop")
+        for app in (an_app_spec(web), an_app_spec(web, db), blog):
+            await control.Apply(apply_request(app), timeout=10)
+        planned = await control.Plan(pb.PlanRequest(delete=shop), timeout=10)
+        undone = await control.Undo(pb.UndoRequest(app=shop, release=1), timeout=10)
+        return [*planned.plan.notes], [one for one in undone.changes if "warning" in one]
+
+    said = (
+        "warning: calls of blog.web to db.shop will fail: no service has that name any more. "
+        "Change the variable or command"
+    )
+    assert serve(tmp_path, story) == ([said], [said])
+
+
 def test_a_plan_refuses_a_certificate_that_an_apply_refuses(tmp_path: Path) -> None:
     content = b"no certificate"
     web = replace(a_service_spec(), ingress=(Ingress(host="shop.test", port=8080, tls="cert"),))

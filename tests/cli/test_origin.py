@@ -134,7 +134,9 @@ def test_the_app_of_another_project_is_deleted_only_by_its_name(
     assert (refused.exit_code, cluster.asked("Delete")) == (1, [])
     assert refused.stderr == OF_ANOTHER
     assert orbctl("down", "project", "-y").exit_code == 0
-    plans = cast("list[PlanRequest]", cluster.asked("Plan"))
+    plans = [
+        one for one in cast("list[PlanRequest]", cluster.asked("Plan")) if one.HasField("apply")
+    ]
     assert [one.apply.origin for one in plans] == [f"{gethostname()}:{home}/project"]
     assert [one.checks_only for one in plans] == [True]  # it must not wait for other plans
 

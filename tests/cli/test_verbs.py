@@ -552,6 +552,16 @@ def test_a_delete_stays_until_all_has_stopped(orbctl: Orbctl, cluster: FakeClust
     assert orbctl("delete", "nosuch", "-y").exit_code == 1
 
 
+def test_a_delete_says_before_its_question_what_other_apps_lose(orbctl, cluster) -> None:
+    cluster.services = [a_service_view()]
+    cluster.plan = replace(cluster.plan, notes=("warning: blog.web calls it",))
+    assert orbctl("delete", "shop").stderr.startswith("warning: blog.web calls it\n")
+    assert ([one.delete.app for one in cluster.asked("Plan")], cluster.asked("Delete")) == (
+        ["shop"],
+        [],
+    )
+
+
 def test_a_delete_does_not_wait_for_an_app_that_somebody_has_applied_again(
     orbctl: Orbctl, cluster: FakeCluster
 ) -> None:

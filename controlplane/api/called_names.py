@@ -1,0 +1,112 @@
+"""The names that a manifest shows a service to call, and the services to which they lead.
+
+It follows the common cases of `agent.network.names`, but reads manifests instead of routes.
+"""
+
+import re
+from collections.abc import Iterator, Mapping
+from functools import cached_property
+from typing import Final
+
+from controlplane.routing.derive import networks_in
+from orb.container import DEFAULT_NETWORK
+from orb.ids import AppKey, ServiceKey
+from orb.mentions import aliases_in, plain
+from orb.spec import AppSpec, ServiceSpec
+
+_NAME: Final = r"([\w.-]{1,253}+)"
+_HOST: Final = re.compile(
+    rf"(?<!s3)(?<!gs)://(?:[^/@\s]{{0,500}}+@)?+{_NAME}|(?<![\w./-]){_NAME}:\d\d++(?![\w.@-])"
+    rf"|(?:(?<!\S)-h |host(?:name)?[= ]){_NAME}",
+    re.IGNORECASE,
+)
+"""A name in a URL, before a port, or after an option such as `--host`."""
+_FOR_HOSTS: Final = re.compile(r"(?<!ALLOWED_)(HOST(NAME)?|ADDR(ESS)?|SERVER)S?$", re.IGNORECASE)
+"""Variables whose whole value names hosts."""
+
+_Holder = tuple[AppKey, ServiceSpec]
+
+
+class Directory:
+    """The names of the services of some *apps*."""
+
+    def __init__(self, apps: Mapping[AppKey, AppSpec]) -> None:
+        self._apps = apps
+
+    def holders(self, app: AppKey, name: str) -> list[_Holder]:
+        """The services with a name that *app* writes: `db`, `db.shop`, `db.shop.prod.orb`."""
+        parts = name.split(".")
+        if len(parts) > 3 and parts[-1] == "orb":
+            return self._named(AppKey(parts[-2], parts[-3]), ".".join(parts[:-3]))
+        rest, _, other = name.rpartition(".")
+        return self._named(app, name) or self._named(AppKey(app.environment, other), rest)
+
+    def reached(self, app: AppKey, caller: ServiceSpec, name: str) -> set[ServiceKey]:
+        """The services that the *caller* finds: its own app's, else those on a shared network."""
+        found = [one for one in self.holders(app, name) if _share(app, caller, one)]
+        if not found:
+            shared = {one for one in networks_in(caller) if _is_shared(one)}
+            others = self._by_name.get((app.environment, name), ())
+            found = [one for one in others if shared.intersection(networks_in(one[1]))]
+        return {ServiceKey(*key, service.name) for key, service in found}
+
+    def _named(self, app: AppKey, name: str) -> list[_Holder]:
+        return [one for one in self._by_name.get((app.environment, name), ()) if one[0] == app]
+
+    @cached_property
+    def _by_name(self) -> Mapping[tuple[str, str], list[_Holder]]:
+        found: dict[tuple[str, str], list[_Holder]] = {}
+        for app, spec in self._apps.items():
+            for service in spec.services:
+                for name in names_of(service):
+                    found.setdefault((app.environment, name), []).append((app, service))
+        return found
+
+
+def names_of(service: ServiceSpec) -> set[str]:
+    """All names of a service in its app."""
+    own = (service.name, service.task.container.hostname)
+    return {*map(plain, own), *aliases_in(service)} - {""}
+
+
+def has_shared_network(service: ServiceSpec) -> bool:
+    """Whether other apps may find it by its name alone."""
+    return any(map(_is_shared, networks_in(service)))
+
+
+def texts_of(service: ServiceSpec) -> tuple[str, ...]:
+    """Its command, and the values of its variables."""
+    container = service.task.container
+    command = " ".join((*(container.entrypoint or ()), *(container.command or ())))
+    return command, *container.environment.values()
+
+
+def hosts_of(service: ServiceSpec) -> set[str]:
+    """The words of these texts that stand for hosts, unless `extra_hosts` has them."""
+    networking = service.task.container.networking
+    if networking.mode in {"host", "none", "bridge"}:
+        return set()
+    fixed = (one.partition(":")[0] for one in networking.extra_hosts)
+    return {*map(plain, _hosts(service))} - {*map(plain, fixed)}
+
+
+def _hosts(service: ServiceSpec) -> Iterator[str]:
+    for text in texts_of(service):
+        yield from (found[found.lastindex or 0] for found in _HOST.finditer(text))
+    for name, text in service.task.container.environment.items():
+        if _FOR_HOSTS.search(name):
+            yield from text.replace(",", " ").split()
+
+
+def _share(app: AppKey, caller: ServiceSpec, holder: _Holder) -> bool:
+    """A sidecar has no networks of its own, and counts as being on all."""
+    mine, theirs = networks_in(caller), networks_in(holder[1])
+    common = (one for one in theirs if one in mine)
+    is_own = holder[0] == app
+    return not (mine and theirs) or any(
+        is_own or x == DEFAULT_NETWORK or _is_shared(x) for x in common
+    )
+
+
+def _is_shared(network: str) -> bool:
+    return network.startswith("/")
