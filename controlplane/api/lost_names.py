@@ -71,8 +71,8 @@ def _effect(
     has, owners = after.reached(app, caller, name), {one.owner for one in had}
     if strangers := sorted(one for one in has if one.owner not in owners):
         return (
-            f"{'also' if had <= has else 'now'} reach {listed([*map(full_name, strangers)])}. Add "
-            f"the app that is meant, as in {name}.{strangers[0].app}"
+            f"{'also' if had <= has else 'now'} reach {listed([*map(full_name, strangers)])}. If "
+            "that is not meant, call the right service as SERVICE.APP"
         )
     if has:
         return ""

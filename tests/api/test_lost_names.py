@@ -124,8 +124,8 @@ def test_so_are_those_that_call_a_plain_name_on_a_shared_network(after, effect):
 def test_a_rename_that_leads_calls_to_another_app_gets_a_warning():
     web = on_lan("web", **CALLS)
     said = (
-        "warning: calls of web to cache now reach blog.cache. Add the app that "
-        "is meant, as in cache.blog"
+        "warning: calls of web to cache now reach blog.cache. If that is not meant, call the right "
+        "service as SERVICE.APP"
     )
     assert beside_blog([on_lan("cache")], [web, on_lan("cache")], [web, on_lan("kv")]) == (said,)
 
