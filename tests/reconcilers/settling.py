@@ -31,6 +31,8 @@ from orb.work import Report
 from tests.factories import NOW, an_app_spec, some_facts
 
 PASSES_MAX = 50
+IDLE_STEPS_MIN, STEPS_AHEAD = 2, 10
+"""After so many steps without a change, `run` looks so many steps ahead."""
 
 
 def runs_well(_: Task) -> Report | None:
@@ -70,6 +72,8 @@ class Toy:
     stops_slowly: bool = False
     told_at: dict[TaskId, Millis] = field(default_factory=dict)
     """When each task that is to stop heard of it."""
+    _quiet: tuple[Millis, int, list[str]] | None = field(default=None, init=False)
+    """Until when nothing is decided, for this index of the state and these silent nodes."""
 
     def __post_init__(self) -> None:
         for number in range(1, self.nodes + 1):
@@ -91,9 +95,29 @@ class Toy:
     def run(self, seconds: float, step_ms: int = 500) -> None:
         """Let time pass, and everybody do what they do."""
         end = self.now + int(seconds * 1000)
+        looked_until, index, idle = self.now, self.state.index, 0
         while self.now < end:
             self.now = Millis(self.now + step_ms)
             self.settle()
+            idle, index = (idle + 1 if index == self.state.index else 0), self.state.index
+            if idle >= IDLE_STEPS_MIN and looked_until <= self.now < end - step_ms:
+                steps = min(STEPS_AHEAD, -(-(end - self.now) // step_ms))
+                looked_until = self.now + steps * step_ms
+                self._look_ahead(Millis(looked_until))
+        self._quiet = None
+
+    def _look_ahead(self, then: Millis) -> None:
+        """Spare the passes until *then* if nothing is decided even then: a decision that is due
+        stays due. Most of the time of these tests passes while nothing happens."""
+        heard = self.heard | {name: then for name in self.state.nodes if name not in self.silent}
+        if type(self).beat is Toy.beat and not decide(self._view(heard), then):
+            self._quiet = (then, self.state.index, [*self.silent])
+
+    def _is_quiet(self) -> bool:
+        if self._quiet is None:
+            return False
+        then, index, silent = self._quiet
+        return self.now <= then and (index, silent) == (self.state.index, [*self.silent])
 
     def jump(self, seconds: int) -> None:
         """The leader's clock jumps, and the leader notices it."""
@@ -105,24 +129,7 @@ class Toy:
         """Apply what is decided, place and report, until nothing changes at this instant."""
         for _ in range(PASSES_MAX):
             self.beat()
-            view = View(
-                state=self.state,
-                heard=self.heard,
-                patience=self.patience,
-                arrived_at=self.arrived_at,
-                reached=self.reached,
-                leading_since=self.leading_since,
-                watching_since=self.leading_since,
-                jumps=self.jumps,
-                why_data_waits=self.why_data_waits,
-                data_waited_at=self.data_waited_at,
-                traffic=self.traffic,
-                step_traffic=self.step_traffic,
-                used=self.used,
-                outages=self.outages,
-                workloads=self.workloads,
-            )
-            decided = decide(view, self.now)
+            decided = [] if self._is_quiet() else decide(self._view(self.heard), self.now)
             self.log += [type(command).__name__ for command in decided]
             changed = self.apply_all(decided)
             changed |= self.apply_all(self._place())
@@ -133,6 +140,25 @@ class Toy:
             if not changed:
                 return
         raise AssertionError(f"it does not come to rest: {self.log[-20:]}")
+
+    def _view(self, heard: dict[NodeName, Millis]) -> View:
+        return View(
+            state=self.state,
+            heard=heard,
+            patience=self.patience,
+            arrived_at=self.arrived_at,
+            reached=self.reached,
+            leading_since=self.leading_since,
+            watching_since=self.leading_since,
+            jumps=self.jumps,
+            why_data_waits=self.why_data_waits,
+            data_waited_at=self.data_waited_at,
+            traffic=self.traffic,
+            step_traffic=self.step_traffic,
+            used=self.used,
+            outages=self.outages,
+            workloads=self.workloads,
+        )
 
     def beat(self) -> None:
         for name in self.state.nodes:
