@@ -6,12 +6,12 @@ It follows the common cases of `agent.network.names`, but reads manifests instea
 import re
 from collections.abc import Iterator, Mapping
 from functools import cached_property
-from typing import Final
+from typing import Final, NamedTuple
 
 from controlplane.routing.derive import networks_in
 from orb.container import DEFAULT_NETWORK
 from orb.ids import AppKey, ServiceKey
-from orb.mentions import aliases_in, plain
+from orb.mentions import plain
 from orb.spec import AppSpec, ServiceSpec
 
 _NAME: Final = r"([\w.-]{1,253}+)"
@@ -24,7 +24,15 @@ _HOST: Final = re.compile(
 _FOR_HOSTS: Final = re.compile(r"(?<!ALLOWED_)(HOST(NAME)?|ADDR(ESS)?|SERVER)S?$", re.IGNORECASE)
 """Variables whose whole value names hosts."""
 
-_Holder = tuple[AppKey, ServiceSpec]
+_CONTAINER: Final = re.compile(r"[-_](.+?)(?:[-_]\d+)?")
+"""What follows the name of the app in Compose's and Swarm's names: `shop-web-1`, `shop_web`."""
+
+
+class _Holder(NamedTuple):
+    """A service, and the networks on which it has a name."""
+
+    key: ServiceKey
+    networks: tuple[str, ...]
 
 
 class Directory:
@@ -39,7 +47,9 @@ class Directory:
         if len(parts) > 3 and parts[-1] == "orb":
             return self._named(AppKey(parts[-2], parts[-3]), ".".join(parts[:-3]))
         rest, _, other = name.rpartition(".")
-        return self._named(app, name) or self._named(AppKey(app.environment, other), rest)
+        found = self._named(app, name) or self._named(AppKey(app.environment, other), rest)
+        container = name.startswith(app.app) and _CONTAINER.fullmatch(name.removeprefix(app.app))
+        return found or (self._named(app, container[1]) if container else [])
 
     def reached(self, app: AppKey, caller: ServiceSpec, name: str) -> set[ServiceKey]:
         """The services that the *caller* finds: its own app's, else those on a shared network."""
@@ -47,26 +57,34 @@ class Directory:
         if not found:
             shared = {one for one in networks_in(caller) if _is_shared(one)}
             others = self._by_name.get((app.environment, name), ())
-            found = [one for one in others if shared.intersection(networks_in(one[1]))]
-        return {ServiceKey(*key, service.name) for key, service in found}
+            found = [one for one in others if shared.intersection(one.networks)]
+        return {one.key for one in found}
 
     def _named(self, app: AppKey, name: str) -> list[_Holder]:
-        return [one for one in self._by_name.get((app.environment, name), ()) if one[0] == app]
+        found = self._by_name.get((app.environment, name), ())
+        return [one for one in found if one.key.owner == app]
 
     @cached_property
     def _by_name(self) -> Mapping[tuple[str, str], list[_Holder]]:
         found: dict[tuple[str, str], list[_Holder]] = {}
         for app, spec in self._apps.items():
             for service in spec.services:
-                for name in names_of(service):
-                    found.setdefault((app.environment, name), []).append((app, service))
+                for name, networks in names_of(service).items():
+                    holder = _Holder(ServiceKey(*app, service.name), networks)
+                    found.setdefault((app.environment, name), []).append(holder)
         return found
 
 
-def names_of(service: ServiceSpec) -> set[str]:
-    """All names of a service in its app."""
-    own = (service.name, service.task.container.hostname)
-    return {*map(plain, own), *aliases_in(service)} - {""}
+def names_of(service: ServiceSpec) -> dict[str, tuple[str, ...]]:
+    """The names of a service in its app, each with the networks on which it has that name."""
+    container, networks = service.task.container, networks_in(service)
+    known = dict(zip(container.networks or (DEFAULT_NETWORK,), networks, strict=False))
+    found: dict[str, tuple[str, ...]] = {}
+    for one in (one for one in container.networking.endpoints if one.network in known):
+        for alias in map(plain, one.aliases):
+            found[alias] = (*found.get(alias, ()), known[one.network])
+    own = filter(None, (service.name, container.hostname, container.container_name))
+    return found | dict.fromkeys(map(plain, own), networks)
 
 
 def has_shared_network(service: ServiceSpec) -> bool:
@@ -100,9 +118,9 @@ def _hosts(service: ServiceSpec) -> Iterator[str]:
 
 def _share(app: AppKey, caller: ServiceSpec, holder: _Holder) -> bool:
     """A sidecar has no networks of its own, and counts as being on all."""
-    mine, theirs = networks_in(caller), networks_in(holder[1])
+    mine, theirs = networks_in(caller), holder.networks
     common = (one for one in theirs if one in mine)
-    is_own = holder[0] == app
+    is_own = holder.key.owner == app
     return not (mine and theirs) or any(
         is_own or x == DEFAULT_NETWORK or _is_shared(x) for x in common
     )

@@ -14,7 +14,6 @@ from controlplane.api.called_names import (
     texts_of,
 )
 from controlplane.api.nodes import full_name, listed
-from controlplane.routing.derive import networks_in
 from controlplane.state import diffs, releases
 from controlplane.state.tables import State
 from orb.ids import AppKey, ServiceKey
@@ -84,23 +83,24 @@ def _effect(
 
 
 def _changed_names(old: AppSpec, new: AppSpec) -> set[str]:
-    """The names whose networks or services change. An added service only matters if it is on a
+    """The names whose networks or services change. An added one only matters if the app is on a
     shared network."""
     had, has = (
-        {(name, one.name, networks_in(one)) for one in services for name in names_of(one)}
+        {(name, one.name, networks) for one in services for name, networks in names_of(one).items()}
         for services in (old.services, new.services)
     )
-    shared = {one.name for one in new.services if has_shared_network(one)}
-    return {name for name, _, _ in had - has} | {name for name, x, _ in has - had if x in shared}
+    changed = had ^ has if any(map(has_shared_network, new.services)) else had - has
+    return {name for name, _, _ in changed}
 
 
 def _own_calls(app: AppKey, old: AppSpec, new: AppSpec) -> Iterator[_Call]:
-    """The hosts of the services that stay, and the servers that they depend on."""
+    """The hosts of the services, and the servers that they depend on. A new service may be a
+    renamed one, so it counts as having been there."""
     before = diffs.by_name(old)
-    for one in (one for one in new.services if one.name in before):
+    for one in new.services if before else ():
         needs = (x.service for x in one.depends_on if x.condition is not Condition.COMPLETED)
-        for name in {*hosts_of(one), *map(plain, needs)}:
-            yield app, before[one.name], one, name
+        for name in {*hosts_of(one), *map(plain, needs if one.name in before else ())}:
+            yield app, before.get(one.name, one), one, name
 
 
 def _calls_of(key: AppKey, spec: AppSpec, called: AppKey, changed: set[str]) -> Iterator[_Call]:

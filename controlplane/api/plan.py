@@ -75,6 +75,9 @@ class Plans:
             else:
                 await check_former_images(look.state, self._images, command)
                 await check_undo(look.state, command)
+                if not request.checks_only and (back := restored.target(look.state, command)):
+                    now = spec_now(look.state, app)
+                    notes = notes_on_lost_names(look.state, app, now, back.spec)
             command = as_understood(look, command)
             if request.checks_only:
                 view = _without_simulation(look.state, command, app, look.now)

@@ -177,7 +177,8 @@ def _is_new_version(state: State, before: Release, spec: AppSpec, name: str) -> 
     if (service := state.services.get(ServiceKey(*before.app, name))) is not None:
         held = (state.tasks_in(replica.key) for replica in state.replicas_in(service.key))
         running = (task.revision for tasks in held for task in tasks if task.wanted)
-        if older := [revision for revision in running if revision != service.revision]:
+        older = {revision for revision in running if revision != service.revision}
+        if older and not any(state.specs[service.key, one].runs_as(former.task) for one in older):
             # It may have got a good version in a release that another service has failed.
             former = replace(former, task=state.specs[service.key, min(older)])
     had, has = (externals.with_stored_of(one, former).task for one in (before.spec, spec))

@@ -148,3 +148,28 @@ def test_another_app_that_loses_the_certificate_of_its_host_is_named(tls, warns)
     )
     assert notes_on_lost_names(state, SHOP, old, an_app_spec(service("web"))) == (said,) * warns
     assert notes_on_lost_names(state, SHOP, old, old) == ()
+
+
+def test_an_alias_counts_only_on_its_network():
+    def aliased(network):
+        base = on_lan("kv")
+        endpoints = (Endpoint(network=network, aliases=("cache",)),)
+        networking = replace(base.task.container.networking, endpoints=endpoints)
+        return service("kv", networks=("back", "lan"), networking=networking)
+
+    blog = [on_lan("web", **CALLS)]
+    said = (f"warning: calls of blog.web to cache {NO_NETWORK}",)
+    assert beside_blog(blog, [aliased("lan")], [aliased("back")]) == said
+
+
+def test_a_caller_that_is_renamed_too_gets_the_warning():
+    before = [service("old", **CALLS), service("cache")]
+    assert notes(before, [service("web", **CALLS), service("kv")]) == (GONE,)
+
+
+@pytest.mark.parametrize("name", ["shop-cache-1", "shop_cache"])
+def test_the_names_of_compose_and_swarm_follow_the_service(name):
+    web = service("web", environment={"DB_HOST": name})
+    assert notes([web, service("cache", container_name=name)], [web, service("cache")]) == ()
+    said = (f"warning: calls of web to {name} {NO_NAME}",)
+    assert notes([web, service("cache")], [web, service("kv")]) == said

@@ -458,7 +458,9 @@ def test_an_undo_and_the_plan_of_a_deletion_name_callers_in_other_apps(tmp_path:
         for app in (an_app_spec(web), an_app_spec(web, db), blog):
             await control.Apply(apply_request(app), timeout=10)
         planned = await control.Plan(pb.PlanRequest(delete=shop), timeout=10)
-        undone = await control.Undo(pb.UndoRequest(app=shop, release=1), timeout=10)
+        undo = pb.UndoRequest(app=shop, release=1)
+        assert said in (await control.Plan(pb.PlanRequest(undo=undo), timeout=10)).plan.notes
+        undone = await control.Undo(undo, timeout=10)
         return [*planned.plan.notes], [one for one in undone.changes if "warning" in one]
 
     said = (

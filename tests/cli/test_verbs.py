@@ -29,6 +29,7 @@ from tests.cli.fake_control import (
     a_status,
     an_event_view,
 )
+from tests.cli.test_origin import a_refused_plan
 from tests.factories import a_grant, a_service_spec, an_app_spec, with_files
 
 Golden = Callable[[str, str], None]
@@ -560,6 +561,14 @@ def test_a_delete_says_before_its_question_what_other_apps_lose(orbctl, cluster)
         ["shop"],
         [],
     )
+
+
+@pytest.mark.parametrize(("kind", "warns"), [("InvalidInput", False), ("Conflict", True)])
+def test_a_delete_goes_on_if_the_servers_do_not_plan_it(orbctl, cluster, kind, warns) -> None:
+    cluster.services = [a_service_view()]
+    cluster.refusals.append(a_refused_plan(kind, "no plan"))
+    result = orbctl("delete", "shop", "-y")
+    assert (result.exit_code, "whether other apps use shop" in result.stderr) == (0, warns)
 
 
 def test_a_delete_does_not_wait_for_an_app_that_somebody_has_applied_again(

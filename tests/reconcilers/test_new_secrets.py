@@ -378,3 +378,25 @@ def test_no_number_of_new_secrets_resumes_a_version_that_one_replica_has_got() -
         set_secret(toy, content)
         toy.run(200)
         assert (served(toy), toy.release()[1]) == ([1, 1, 1, 2], ReleaseStatus.PAUSED)
+
+
+def test_a_corrected_secret_ends_the_pause_beside_a_replica_of_a_former_version() -> None:
+    def behaviour(task: Task) -> Report | None:
+        is_left = task.revision == 2 and task.replica.number == 1
+        return failed(task) if is_left or task.revision == 3 else None
+
+    toy = Toy(behaviour=behaviour)
+    set_secret(toy, b"1")
+    update = UpdateConfig(failure_action=FailureAction.PAUSE, max_failure_ratio=0.3)
+    web = replace(with_secret(UpdateOrder.START_FIRST), replicas=4, update=update)
+    for image in ("v1", "v2"):
+        task = replace(web.task, container=replace(web.task.container, image=image))
+        app = an_app_with_files(replace(web, task=task), external=("pass",))
+        toy.do(ApplyApp(environment="default", spec=app))
+        toy.run(900, 5_000)
+    set_secret(toy, b"bad")
+    toy.run(200)
+    assert (served(toy), toy.release()[1]) == ([1, 2, 2, 2], ReleaseStatus.PAUSED)
+    set_secret(toy, b"good")
+    toy.run(200)
+    assert served(toy) == [4, 4, 4, 4]

@@ -88,7 +88,8 @@ def test_a_corrected_secret_continues_a_release_that_was_paused_before_an_upgrad
     toy.do(SetSecret(environment="default", name="pass", content=b"wrong"))
     for version in (1, 2):
         bad, good = (a_service_that_pauses(name, version, order) for name in ("bad", "good"))
-        bad = with_files(bad, a_grant("pass", b"", kind=FileKind.SECRET))
+        if version == 2:  # otherwise the new version would count as the cause
+            bad = with_files(bad, a_grant("pass", b"", kind=FileKind.SECRET))
         spec = an_app_with_files(bad, good, external=("pass",))
         toy.do(ApplyApp(environment="default", spec=spec))
         toy.run(60)
