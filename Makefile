@@ -97,6 +97,7 @@ soak: SEED := $(shell date +%s)
 soak: $(VENV)/.tools ## What takes long: fresh seeds of both simulations, kills under load, defects of pysyncobj
 	@failed=; run() { echo "$$ $$*"; "$$@" || failed="$$failed  $$*\n"; }; \
 	run $(BIN)/pytest -q -n 2 --dist worksteal -m 'soak and not slow and not docker'; \
+	run env ORB_EVERY_PASS=1 $(UNIT) -n 2 --dist worksteal tests/reconcilers; \
 	MACHINES=2 run sh tests/integration.sh $(BIN)/python \
 	  -m 'soak and (slow or docker)' -k 'not test_databases'; \
 	ORB_EXAMPLES=10 run $(BIN)/pytest -q -n 2 --maxschedchunk 1 \

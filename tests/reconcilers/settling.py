@@ -1,5 +1,6 @@
 """A toy cluster for reconciler tests: apply what is decided, place round robin, obey at once."""
 
+import os
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
@@ -33,6 +34,8 @@ from tests.factories import NOW, an_app_spec, some_facts
 PASSES_MAX = 50
 IDLE_STEPS_MIN, STEPS_AHEAD = 2, 10
 """After so many steps without a change, `run` looks so many steps ahead."""
+EVERY_PASS = bool(os.environ.get("ORB_EVERY_PASS"))
+"""`make soak` skips no pass."""
 
 
 def runs_well(_: Task) -> Report | None:
@@ -100,7 +103,11 @@ class Toy:
             self.now = Millis(self.now + step_ms)
             self.settle()
             idle, index = (idle + 1 if index == self.state.index else 0), self.state.index
-            if idle >= IDLE_STEPS_MIN and looked_until <= self.now < end - step_ms:
+            if (
+                not EVERY_PASS
+                and idle >= IDLE_STEPS_MIN
+                and looked_until <= self.now < end - step_ms
+            ):
                 steps = min(STEPS_AHEAD, -(-(end - self.now) // step_ms))
                 looked_until = self.now + steps * step_ms
                 self._look_ahead(Millis(looked_until))
