@@ -82,13 +82,15 @@ def test_an_upgrade_of_the_servers_continues_no_paused_service() -> None:
     assert (toy.release()[1], revisions(toy, "good")) == (ReleaseStatus.DONE, [2, 2, 2])
 
 
-def test_a_corrected_secret_continues_a_release_that_was_paused_before_an_upgrade() -> None:
+@pytest.mark.parametrize("since", [1, 2])
+def test_a_corrected_secret_continues_a_release_that_was_paused_before_an_upgrade(since) -> None:
+    """If the good version has the secret too, the new one counts as the cause: a person resumes."""
     toy, order = fails("bad"), UpdateOrder.START_FIRST
     toy.state.rules = FIRST_RELEASE
     toy.do(SetSecret(environment="default", name="pass", content=b"wrong"))
     for version in (1, 2):
         bad, good = (a_service_that_pauses(name, version, order) for name in ("bad", "good"))
-        if version == 2:  # otherwise the new version would count as the cause
+        if version >= since:
             bad = with_files(bad, a_grant("pass", b"", kind=FileKind.SECRET))
         spec = an_app_with_files(bad, good, external=("pass",))
         toy.do(ApplyApp(environment="default", spec=spec))
@@ -97,6 +99,10 @@ def test_a_corrected_secret_continues_a_release_that_was_paused_before_an_upgrad
     toy.behaviour = lambda _: None
     toy.do(SetSecret(environment="default", name="pass", content=b"right"))
     toy.run(120)
+    if since == 1:
+        assert (toy.release()[1], revisions(toy, "bad")) == (ReleaseStatus.PAUSED, [1, 1, 1])
+        toy.do(SteerRollout(app=SHOP, wish=Steering.RESUME))
+        toy.run(120)
     assert (toy.release()[1], revisions(toy, "bad")) == (ReleaseStatus.DONE, [3, 3, 3])
 
 
