@@ -24,7 +24,7 @@ _HOST: Final = re.compile(
 _FOR_HOSTS: Final = re.compile(r"(?<!ALLOWED_)(HOST(NAME)?|ADDR(ESS)?|SERVER)S?$", re.IGNORECASE)
 """Variables whose whole value names hosts."""
 
-_CONTAINER: Final = re.compile(r"[-_](.+?)(?:[-_]\d+)?")
+_CONTAINER: Final = re.compile(r"[-_](.+)[-_]\d+|_(.+)")
 """What follows the name of the app in Compose's and Swarm's names: `shop-web-1`, `shop_web`."""
 
 
@@ -49,7 +49,7 @@ class Directory:
         rest, _, other = name.rpartition(".")
         found = self._named(app, name) or self._named(AppKey(app.environment, other), rest)
         container = name.startswith(app.app) and _CONTAINER.fullmatch(name.removeprefix(app.app))
-        return found or (self._named(app, container[1]) if container else [])
+        return found or (self._named(app, container[1] or container[2]) if container else [])
 
     def reached(self, app: AppKey, caller: ServiceSpec, name: str) -> set[ServiceKey]:
         """The services that the *caller* finds: its own app's, else those on a shared network."""

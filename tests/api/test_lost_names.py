@@ -173,3 +173,9 @@ def test_the_names_of_compose_and_swarm_follow_the_service(name):
     assert notes([web, service("cache", container_name=name)], [web, service("cache")]) == ()
     said = (f"warning: calls of web to {name} {NO_NAME}",)
     assert notes([web, service("cache")], [web, service("kv")]) == said
+
+
+def test_a_name_with_a_dash_but_no_number_is_none_of_compose():
+    web = service("web", environment={"DB_HOST": "shop-db"})
+    said = (f"warning: calls of web to shop-db {NO_NAME}",)
+    assert notes([web, service("db", container_name="shop-db")], [web, service("db")]) == said
