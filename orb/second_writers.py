@@ -23,7 +23,8 @@ _BESIDE_DATA: Final = re.compile(
 )
 """Folders that servers may share although they have a database's name: `/var/lib/mysql-files`."""
 _SERVER: Final = re.compile(
-    r"(^|[;&\n]|\bexec |\.sh |sh( -\w+)* -\w*c |(gosu|su-exec) \S+ |numactl( -\S+)* )\s*(\S*/)?"
+    r"(^|[;&\n]|\bexec |\.sh |sh( -\w+)* -\w*c |(gosu|su-exec) \S+ |numactl( -\S+)* )"
+    r"[ \t]*+([^\s;&]*/)?"
     r"(postgres|mysqld(_safe)?|mariadbd|mongod|\w+-server)(\s|$)"
 )
 """A database's server as a program of a command, also in a shell; not as in `psql -U postgres`."""
