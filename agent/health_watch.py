@@ -38,7 +38,7 @@ class HealthWatch:
         self._prober = Prober(tools.runtime, tools.clock, task, ready=record.report.ready)
         self._ports = CalledPorts(tools.runtime, tools.clock, task)
         self._prober.if_ready, self._clock = self._try_ports, tools.clock
-        self._first_ruled: frozenset[int] = frozenset()
+        self._first_ruled: list[int] | None = None
         self._remark_logged = False
 
     @property
@@ -82,8 +82,9 @@ class HealthWatch:
         """A port that an ingress gets after the start may be meant only for the next version."""
         assignment, seen = self._record.assignment, self._container()
         ruled = self._unreached.ruled_ports(self._record)
-        self._first_ruled = self._first_ruled or frozenset(ruled)
-        named = [port for port in ruled if port in self._first_ruled]
+        if self._first_ruled is None or self._ports.why_unreached:
+            self._first_ruled = ruled
+        named = [port for port in ruled or () if port in (self._first_ruled or ())]
         named += (one.target for one in assignment.spec.ports if one.protocol is Protocol.TCP)
         others = [one.container for one in (seen.ports if seen else ()) if one.protocol == "tcp"]
         await self._ports.look(named, others, has_sidecars=self._has_sidecars(assignment.task))

@@ -21,10 +21,10 @@ class UnreachedTasks:
         self.route_of: Callable[[ServiceKey], Route | None] = lambda _: None
         self._why: dict[TaskRecord, str] = {}
 
-    def ruled_ports(self, record: TaskRecord) -> list[int]:
-        """The ports of a task to which ingress rules lead; its spec need not name them."""
+    def ruled_ports(self, record: TaskRecord) -> list[int] | None:
+        """The ports of a task to which ingress rules lead; None while its route is unknown."""
         route = self.route_of(record.assignment.replica.owner)
-        return [rule.target for rule in route.rules] if route else []
+        return [rule.target for rule in route.rules] if route else None
 
     def note(self, record: TaskRecord, why: str) -> None:
         """Remember why a task is not reached; empty: it is, as far as known."""

@@ -914,17 +914,17 @@ def test_a_ready_task_that_listens_where_nobody_connects_is_a_problem(kind, test
     run(main())
 
 
-@pytest.mark.parametrize(("first", "problems"), [(8000, 0), (9000, 1)])
+@pytest.mark.parametrize(("first", "problems"), [(8000, 0), (None, 0), (9000, 1), (9001, 1)])
 def test_a_task_is_not_blamed_for_a_port_that_its_ingress_gets_later(first, problems) -> None:
     class At8000(FakeRuntime):
         async def probe(self, _task, test, _timeout_ms):
-            return test != ("TCP", "9000"), AtOtherPort("it listens on port 8000")
+            return not test[1].startswith("900"), AtOtherPort("it listens on port 8000")
 
     async def main() -> None:
         bench, plain, targets = Bench(At8000(LoopClock())), an_assignment(1), [first]
         service = plain.replica.owner
         bench.worker.unreached.route_of = lambda _: Route(
-            service=service, place=2, rules=(Rule(target=targets[-1]),)
+            service=service, place=2, rules=tuple(Rule(target=x) for x in targets[-1:] if x)
         )
         async with bench.working() as worker:
             worker.take([replace(plain, spec=replace(plain.spec, healthcheck=CHECK))])
