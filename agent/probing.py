@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Final, NamedTuple
 
 from agent import verdict
-from agent.runtime.base import Runtime, RuntimeFailure
+from agent.runtime.base import Runtime, RuntimeFailure, Unreached
 from agent.verdict import Health
 from orb.clock import Clock
 from orb.ids import Millis, TaskId
@@ -104,7 +104,7 @@ class Prober:
         while is_kept or not verdict.is_dead(check, self.health):
             await self._wait(check, tell)
             if not (await self._awaits_ingress(check, ingress()) or await self._awaits_port(check)):
-                await self._ask(check)
+                await self._ask(check, ingress())
             self.is_given_up = verdict.is_dead(check, self.health)
             await self._tell(tell)
 
@@ -134,6 +134,8 @@ class Prober:
         as a failure. The ingress may be wrong, unless the task before this one *answers* for it."""
         if not port.number or self.health.was_ready or verdict.is_declared(check):
             return False
+        if check.test == ("TCP", str(port.number)):  # the check itself waits for it
+            return False
         if not port.answers and self._passed() - (self._since or 0) >= verdict.ASSUMED_WITHIN_MS:
             return False
         try:
@@ -161,7 +163,7 @@ class Prober:
         self.health = replace(self.health, asked=self.health.asked + 1)
         return True
 
-    async def _ask(self, check: Healthcheck) -> None:
+    async def _ask(self, check: Healthcheck, port: IngressPort) -> None:
         began = self._passed()
         try:
             well, answer = await self._runtime.probe(self._task, check.test, check.timeout_ms)
@@ -182,6 +184,9 @@ class Prober:
             # `kill` itself ends with 0: the program gets as long again to end.
             if self._is_early(check, is_longer=check.kills) and await self._is_shut():
                 self.health = replace(self.health, asked=self.health.asked + 1)
+            elif verdict.is_declared(check) and (why := await self._why_unreached(port)):
+                answer = "" if why == self.remark else why
+                self.health = Health(asked=self.health.asked + 1, answer=answer)
             else:
                 self.health = verdict.succeed(self.health)
         else:
@@ -191,6 +196,18 @@ class Prober:
             self.health = verdict.fail(
                 check, self.health, answer, started_at=since, now=now, took_ms=now - began
             )
+
+    async def _why_unreached(self, port: IngressPort) -> str:
+        """Why a start is not over although the check passes: unlike the task that it replaces, it
+        listens where no connection arrives. A closed port is no reason: a standby may open it only
+        when that task has stopped."""
+        if self.health.was_ready or not port.answers:
+            return ""
+        try:
+            _, answer = await self._runtime.probe(self._task, ("TCP", str(port.number)), REACH_MS)
+        except RuntimeFailure:
+            return ""
+        return answer if isinstance(answer, Unreached) else ""
 
     async def _reach(self, check: Healthcheck) -> None:
         """Report where the task listens if that differs from the manifest. This only affects its

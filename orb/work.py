@@ -63,9 +63,11 @@ class Assignment:
     """The servers know that it has started. An agent that has nothing of it does not start it
     again: the servers may have been restored from a copy."""
     ingress_port: int = 0
-    """The port of an ingress; 0: none. Without a health check, it delays the start."""
+    """The port of an ingress, or the first one; 0: none. Without a health check, it delays the
+    start."""
     ingress_answers: bool = False
-    """The task replaces one that answers for that ingress, so the delay has no time limit."""
+    """The task replaces one that answers there, so the delay has no time limit. With a health
+    check, it is delayed while it listens at the wrong address."""
     starting: bool = False
     """The servers know that its start has begun, but not that it has finished."""
     has_few_attempts: bool = False

@@ -1,6 +1,8 @@
 """Ports of an ingress: a task that starts is not ready before it listens there.
 
 Such a port need not be in the spec of the task, because an ingress changes without a restart.
+A task with a health check waits only while it listens at the wrong address, as on loopback, and
+only for a port at which the task that it replaces still answers.
 """
 
 from collections.abc import Iterator
@@ -40,8 +42,13 @@ def awaited_by(state: State, task: Task) -> Awaited:
         return NO_PORT
     service = state.services.get(task.replica.owner)
     node = None if task.node is None else state.nodes.get(task.node)
-    if service is None or not service.spec.ingress or not node or node.facts.runtime == "process":
+    if service is None or not node or node.facts.runtime == "process":
         return NO_PORT
+    found = _of_ingress(state, service, task) if service.spec.ingress else NO_PORT
+    return found if found.port else _of_replaced(state, service, task)
+
+
+def _of_ingress(state: State, service: Service, task: Task) -> Awaited:
     spec = spec_at(state, service, task.revision)
     if spec.task.healthcheck is not None or spec.task.healthcheck_disabled:
         return NO_PORT
@@ -53,6 +60,23 @@ def awaited_by(state: State, task: Task) -> Awaited:
         return Awaited(rule.port, answers=False)
     owners = _owners(state, service, rule)
     return Awaited(rule.port, any(_answers_before(state, one, rule, task) for one in owners))
+
+
+def _of_replaced(state: State, service: Service, task: Task) -> Awaited:
+    """The port at which an older version of the replica answers. If its first port did not, its
+    message would say so. A sidecar may use that port on loopback, or serve it."""
+    older = (one for one in state.tasks_in(task.replica) if one.revision != task.revision)
+    old = next((one for one in older if is_served(state, one) and not one.message), None)
+    if old is None or any(sharing_network(state, service)):
+        return NO_PORT
+    before, spec = (spec_at(state, service, one.revision) for one in (old, task))
+    if before.task.healthcheck_disabled or spec.task.container.networking.mode:
+        return NO_PORT
+    rule = awaited_rule(spec)
+    if rule and any(one.container == rule.port for one in old.ports):
+        return Awaited(rule.port, answers=True)
+    port = first_port(spec)
+    return Awaited(port, answers=True) if port and port == first_port(before) else NO_PORT
 
 
 def awaited_rule(spec: ServiceSpec) -> Ingress | None:

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from agent.runtime.base import AtOtherPort, Unreached
 from agent.runtime.fake import FakeRuntime
 from orb.ids import Millis, TaskId
 from orb.lifecycle import TaskState
@@ -22,13 +23,14 @@ PLAIN = an_assignment(1)
 class Late(FakeRuntime):
     """Its tasks listen at port 81 after some seconds, and at all others at once."""
 
-    def __init__(self, seconds: int) -> None:
+    def __init__(self, seconds: int, answer: str) -> None:
         super().__init__(LoopClock())
+        self._answer = answer
         self._opens = asyncio.get_running_loop().time() + seconds
 
     async def probe(self, _: TaskId, test: Sequence[str], __: Millis) -> tuple[bool, str]:
         is_closed = "81" in test and asyncio.get_running_loop().time() < self._opens
-        return (False, "port 81 is closed") if is_closed else (True, "")
+        return (False, self._answer) if is_closed else (True, "")
 
 
 def awaiting(one: Assignment = PLAIN, *, answers: bool = False) -> Assignment:
@@ -39,12 +41,14 @@ def with_port(number: int) -> Assignment:
     return replace(PLAIN, spec=replace(PLAIN.spec, ports=(Port(target=number),)))
 
 
-def readiness(opens: int, *steps: tuple[Assignment, int]) -> list[bool]:
+def readiness(
+    opens: int, *steps: tuple[Assignment, int], answer: str = "it is closed"
+) -> list[bool]:
     """Whether the task is ready some seconds after each assignment. It must keep running."""
     found: list[bool] = []
 
     async def main() -> None:
-        bench = Bench(Late(opens))
+        bench = Bench(Late(opens, answer))
         async with bench.working() as worker:
             for assignment, seconds in steps:
                 worker.take([assignment])
@@ -85,3 +89,24 @@ def test_a_task_that_is_ready_stays_so() -> None:
 
 def test_a_declared_check_decides_alone() -> None:
     assert readiness(NEVER, (awaiting(an_assignment(1, healthcheck=CHECK)), 5)) == [True]
+
+
+LOOPBACK = Unreached("it listens on 127.0.0.1:81")
+CHECKED = an_assignment(1, healthcheck=CHECK)
+
+
+@pytest.mark.parametrize("ports", [(), (Port(target=81),)])
+def test_a_checked_successor_on_loopback_waits_while_the_old_task_answers(ports) -> None:
+    alone = replace(CHECKED, spec=replace(CHECKED.spec, ports=ports))
+    one = awaiting(alone, answers=True)
+    assert readiness(NEVER, (one, 600), (alone, 9), (one, 99), answer=LOOPBACK) == [
+        False,
+        True,
+        True,
+    ]
+    assert readiness(100, (one, 99), (one, 9), answer=LOOPBACK) == [False, True]
+
+
+@pytest.mark.parametrize("answer", ["it listens on no port yet", AtOtherPort("it listens on 82")])
+def test_a_checked_standby_need_not_open_the_port_before_the_old_task_stops(answer) -> None:
+    assert readiness(NEVER, (awaiting(CHECKED, answers=True), 5), answer=answer) == [True]

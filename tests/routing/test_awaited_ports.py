@@ -54,8 +54,8 @@ def test_no_task_waits_that_has_been_ready() -> None:
     assert awaited(releasing(OLD, replace(NEW, served_since=NEW.since))) == (0, False)
 
 
-@pytest.mark.parametrize(("first", "expected"), [(81, (81, True)), (22, (0, False))])
-def test_a_declared_port_is_awaited_only_if_it_has_decided_before(first, expected) -> None:
+@pytest.mark.parametrize(("first", "expected"), [(81, (81, True)), (22, (22, True))])
+def test_a_further_port_is_awaited_only_if_it_has_decided_before(first, expected) -> None:
     before = spec("web", Port(target=first), Port(target=81), host=replace(HOST, port=81))
     after = spec("web", Port(target=22), Port(target=81), host=replace(HOST, port=81))
     assert awaited(state_after(before, [a_service(spec=after, revision=2)], OLD, NEW)) == expected
@@ -92,12 +92,35 @@ def test_the_wait_has_a_limit_if_a_sidecar_may_be_the_one_that_listens(mode, dec
     assert awaited(state) == expected
 
 
-def test_a_task_with_a_health_check_is_not_followed() -> None:
-    state = releasing(OLD, NEW)
+@pytest.mark.parametrize(
+    ("old", "expected"),
+    [
+        (OLD, (81, True)),
+        (task(1, "web/2", port=81), (0, False)),
+        (task(1, "web/1", port=5), (0, False)),
+    ],
+)
+def test_a_task_with_a_health_check_waits_only_for_the_port_of_its_replica(old, expected) -> None:
+    state = releasing(old, NEW)
     web = state.services[WEB]
     checked = replace(web.spec.task, healthcheck=Healthcheck(test=("CMD", "true")))
     state.services[WEB] = replace(web, spec=replace(web.spec, task=checked))
-    assert awaited(state) == (0, False)
+    assert awaited(state) == expected
+
+
+@pytest.mark.parametrize(
+    ("old", "port", "expected"),
+    [
+        (OLD, 81, (81, True)),
+        (OLD, 82, (0, False)),
+        (replace(OLD, message="it listens on 127.0.0.1:81"), 81, (0, False)),
+        (replace(OLD, ready=False), 81, (0, False)),
+        (replace(OLD, revision=2), 81, (0, False)),
+    ],
+)
+def test_the_first_port_is_awaited_while_the_older_version_answers_there(old, port, expected):
+    before, after = (spec("web", Port(target=one)) for one in (81, port))
+    assert awaited(state_after(before, [a_service(spec=after, revision=2)], old, NEW)) == expected
 
 
 def starting(count: int) -> list[Task]:
