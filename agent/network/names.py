@@ -102,7 +102,7 @@ class Names:
                     name = SLOT_IN_NAMES  # noqa: PLW2901 - each such name is found by that
                 place = (key.environment, key.app, name.lower())
                 self._services.setdefault(place, []).append(key)
-                for network in filter(_is_shared, route.networks):
+                for network in filter(_is_shared, self._limited.get((key, name), route.networks)):
                     place = (key.environment, network, name.lower())
                     self._shared.setdefault(place, []).append(key)
 

@@ -85,6 +85,18 @@ def test_an_alias_leads_to_its_service_only_on_the_network_that_has_it() -> None
     assert found("gateway", "worker") == ("10.210.0.2",)
 
 
+@pytest.mark.parametrize(("network", "is_found"), [("default", False), ("/lan", True)])
+def test_another_app_finds_a_plain_alias_only_if_it_is_on_the_shared_network(network, is_found):
+    both, alias = ("/lan", "default"), Alias(name="db", networks=(network,))
+    table = a_table(
+        a_route("postgres", names=["db"], networks=both, aliases=[alias]),
+        a_route("web", place=3, app="other", networks=both),
+    )
+    names, found = Names(table, here), Answer(addresses=("10.210.0.2",))
+    assert names.answer(question("db"), OTHER) == (found if is_found else None)
+    assert names.answer(question("db.shop"), OTHER) == found
+
+
 def question(name: str, kind: int = Kind.A) -> Question:
     return Question(1, 0x0100, name, kind, b"")
 
