@@ -25,6 +25,8 @@ FAILURES_MIN: Final = 20
 """Fewer failed requests do not show that a version answers none."""
 SAME_LINES_MAX: Final = 5
 """A problem of more nodes is one line: the status has room for few."""
+LINES_OF_NODE_MAX: Final = 3
+"""Further problems of one node are counted."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -130,9 +132,11 @@ def problems(proxies: Proxies) -> Iterator[str]:
     """Traffic problems of the whole cluster."""
     nodes_with: dict[str, list[NodeName]] = {}
     for node, found in sorted(proxies.troubles.items()):
-        if found:
-            more = f" (and {len(found) - 1} more)" if len(found) > 1 else ""
-            nodes_with.setdefault(f"{troubles_of_node(proxies, node)[0]}{more}", []).append(node)
+        texts = [*troubles_of_node(proxies, node)[:LINES_OF_NODE_MAX]]
+        if len(found) > len(texts):
+            texts[-1] += f" (and {len(found) - len(texts)} more)"
+        for text in dict.fromkeys(texts):
+            nodes_with.setdefault(text, []).append(node)
     for text, nodes in nodes_with.items():
         if len(nodes) > SAME_LINES_MAX:
             yield f"node {nodes[0]} and {len(nodes) - 1} other nodes: {text}"

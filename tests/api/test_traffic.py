@@ -11,7 +11,7 @@ from controlplane.api.names import Asked
 from controlplane.api.nodes import nodes
 from controlplane.api.services import services
 from controlplane.api.status import status
-from controlplane.api.traffic import Proxies
+from controlplane.api.traffic import Proxies, problems
 from controlplane.dispatcher.connection_draining import Leaving
 from controlplane.routing.outages import Outages
 from controlplane.state.tables import State
@@ -104,6 +104,15 @@ def test_troubles_are_shown_with_the_service_the_node_and_the_cluster() -> None:
     assert told == [
         "node n1: shop.web: it does not answer on :80: it is taken",
         "the proxy of n2 takes no new routes: the log of the agent there says why",
+    ]
+
+
+def test_the_first_problem_of_a_node_does_not_hide_the_next_ones() -> None:
+    found = tuple(Trouble(service=a_service_key(name), message="it fails") for name in "abcde")
+    assert list(problems(Proxies(troubles={NodeName("n1"): found}))) == [
+        "node n1: shop.a: it fails",
+        "node n1: shop.b: it fails",
+        "node n1: shop.c: it fails (and 2 more)",
     ]
 
 
