@@ -103,7 +103,7 @@ def _no_longer_checked(old: ServiceSpec, new: ServiceSpec) -> Iterator[str]:
     if new.task.healthcheck is not None or new.task.healthcheck_disabled:
         return
     published = (one.target for one in new.task.ports if one.published is not None)
-    used = {*published, *_targets(new).values()}
+    used = {*_tcp_ports(new).intersection(published), *_targets(new).values()}
     for port in sorted(used & _checked(old) - _checked(new)):
         yield (
             f"warning: {new.name} can now count as ready before it listens on port {port}, unless "

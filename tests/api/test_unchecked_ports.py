@@ -7,7 +7,7 @@ import pytest
 from controlplane.api.changes import Changes
 from orb.clock import SystemClock
 from orb.errors import Conflict
-from orb.spec import Ingress, Port, ServiceSpec
+from orb.spec import Ingress, Port, Protocol, ServiceSpec
 from tests.api.test_majorities import Server
 from tests.api.test_replaced_data import request, said
 from tests.factories import a_service_spec
@@ -113,3 +113,11 @@ async def test_what_takes_the_check_of_readiness_from_the_site_gets_a_warning(ol
         "a health check. Put that port first, or add a `healthcheck`"
     )
     assert await said(await running(old), new) == [warning]
+
+
+async def test_a_port_that_changes_to_udp_is_not_called_unchecked() -> None:
+    def speaking(protocol: Protocol) -> ServiceSpec:
+        spec, port = a_service_spec(replicas=1), Port(target=80, published=8103, protocol=protocol)
+        return replace(spec, task=replace(spec.task, ports=(port,)))
+
+    assert await said(await running(speaking(Protocol.TCP)), speaking(Protocol.UDP)) == []
