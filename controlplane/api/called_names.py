@@ -56,9 +56,14 @@ class Directory:
         found = [one for one in self.holders(app, name) if _share(app, caller, one)]
         if not found:
             shared = {one for one in networks_in(caller) if _is_shared(one)}
-            others = self._by_name.get((app.environment, name), ())
+            others = self._by_name.get((app.environment, name)) or self._containers(app, name)
             found = [one for one in others if shared.intersection(one.networks)]
         return {one.key for one in found}
+
+    def _containers(self, app: AppKey, name: str) -> list[_Holder]:
+        """The services of any app whose containers Compose or Swarm calls so."""
+        owners = (AppKey(app.environment, name[: one.start()]) for one in re.finditer("[-_]", name))
+        return [one for key in owners if key in self._apps for one in self.holders(key, name)]
 
     def _named(self, app: AppKey, name: str) -> list[_Holder]:
         found = self._by_name.get((app.environment, name), ())

@@ -4,6 +4,7 @@ These keep running and usually pass their health checks, so nothing else shows i
 """
 
 from collections.abc import Iterator
+from string import punctuation
 from typing import Final
 
 from controlplane.api.called_names import (
@@ -22,6 +23,7 @@ from orb.spec import AppSpec, Condition, ServiceSpec
 from orb.traffic import TLS_AUTO, TLS_OFF
 
 WARNINGS_MAX: Final = 10
+_SEPARATORS: Final = str.maketrans(dict.fromkeys(set(punctuation) - set("._-"), " "))
 
 _Call = tuple[AppKey, ServiceSpec, ServiceSpec, str]
 """The app, the calling service before and after the change, and the name."""
@@ -107,9 +109,14 @@ def _calls_of(key: AppKey, spec: AppSpec, called: AppKey, changed: set[str]) -> 
     """The calls of another app that may lead to the *called* one. Most services are skipped after
     one search: a cluster has thousands."""
     for one in spec.services:
-        if has_shared_network(one) or f".{called.app}" in "\n".join(texts_of(one)).lower():
-            hosts = (x for x in hosts_of(one) if x in changed or f".{called.app}" in x)
+        text = "\n".join(texts_of(one)).lower()
+        if called.app in text or (has_shared_network(one) and not changed.isdisjoint(_words(text))):
+            hosts = (x for x in hosts_of(one) if x in changed or called.app in x)
             yield from ((key, one, one, name) for name in hosts)
+
+
+def _words(text: str) -> Iterator[str]:
+    return (one.rstrip(".") for one in text.translate(_SEPARATORS).split())
 
 
 def _of_certificates(state: State, app: AppKey, old: AppSpec, new: AppSpec) -> Iterator[str]:

@@ -179,3 +179,11 @@ def test_a_name_with_a_dash_but_no_number_is_none_of_compose():
     web = service("web", environment={"DB_HOST": "shop-db"})
     said = (f"warning: calls of web to shop-db {NO_NAME}",)
     assert notes([web, service("db", container_name="shop-db")], [web, service("db")]) == said
+
+
+@pytest.mark.parametrize("name", ["shop-cache-1", "shop_cache"])
+def test_these_names_also_follow_it_for_another_app_on_a_shared_network(name):
+    blog = [on_lan("web", environment={"DB_HOST": name})]
+    assert beside_blog(blog, [on_lan("cache", container_name=name)], [on_lan("cache")]) == ()
+    said = (f"warning: calls of blog.web to {name} {NO_NAME}",)
+    assert beside_blog(blog, [on_lan("cache")], [on_lan("kv")]) == said
