@@ -147,8 +147,8 @@ def _confirm_removal(view: NodeView, *, yes: bool) -> None:
         )
     confirm(
         f"{node} is {view.state}. Its tasks are replaced on other nodes. Replicas with named "
-        "volumes there still wait for it. Those with only anonymous volumes or bound folders can "
-        "start empty on another node. If it returns, its tasks end, and it needs a new "
-        "certificate to join.",
+        "volumes there still wait for it, unless they are global. Those with only anonymous "
+        "volumes or bound folders can start empty on another node. If it returns, its tasks end, "
+        "and it needs a new certificate to join.",
         yes=yes,
     )

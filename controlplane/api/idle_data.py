@@ -37,7 +37,7 @@ def with_databases(look: Look, node: Node) -> list[ServiceKey]:
 
 def _is_database_on(state: State, key: ReplicaKey, node: Node) -> bool:
     service, replica = state.services.get(key.owner), state.replicas[key]
-    if service is None or service.spec.is_global:
+    if service is None:
         return False
     task = service.spec.task
     if database_folders(task) and node.name in {replica.bound, node_with_copies(state, replica)}:

@@ -43,6 +43,11 @@ def test_one_with_an_anonymous_volume(tmp_path: Path) -> None:
     assert named_after_loss(toy) == {"n1": ("shop.db",)}
 
 
+def test_a_global_one() -> None:
+    toy = after(replace(db(NAMED), mode=Mode.GLOBAL), nodes=3)
+    assert named_after_loss(toy) == {"n1": ("shop.db",)}
+
+
 def test_not_one_that_has_found_its_folder_on_another_node() -> None:
     toy, _ = prepared(is_shared=True)
     toy.apply_app(db(FILES))
@@ -56,7 +61,6 @@ def test_not_one_that_has_found_its_folder_on_another_node() -> None:
         db(),
         db(ON_NFS),
         db(replace(NAMED, read_only=True)),
-        replace(db(NAMED), mode=Mode.GLOBAL),
         a_service_spec("db", replicas=1, mounts=(replace(NAMED, target="/var/www"),)),
     ],
 )

@@ -518,7 +518,8 @@ def test_a_node_that_answers_is_not_forgotten(orbctl: Orbctl, cluster: FakeClust
     assert orbctl("forget", "n1", "-y").exit_code == 1
     cluster.nodes = [a_node_view("n1", state="down")]
     assert (
-        "Replicas with named volumes there still wait for it. Those with only anonymous volumes or "
+        "Replicas with named volumes there still wait for it, unless they are global. "
+        "Those with only anonymous volumes or "
         "bound folders can start empty on another node."
     ) in orbctl("forget", "n1").stderr
     assert orbctl("forget", "n1", "-y").exit_code == 0
