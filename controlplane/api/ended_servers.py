@@ -6,10 +6,9 @@ for one that has failed: the numbers of the service show nothing wrong.
 
 from controlplane.api.look import Look, option_for
 from controlplane.api.services import Count
-from controlplane.reconcilers.quitting import serves_without_port
 from controlplane.reconcilers.replicas import kept_as_surplus
 from controlplane.state.last_tasks import runs_once
-from controlplane.state.lost_work import is_awaited
+from controlplane.state.lost_work import is_awaited, serves_without_port
 from controlplane.state.replicas import HEALTHY_AFTER_MS
 from controlplane.state.tables import Service, State
 from orb.cluster import ServiceView

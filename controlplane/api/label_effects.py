@@ -8,7 +8,7 @@ from controlplane.api.nodes import full_name, listed
 from controlplane.state import colocation
 from controlplane.state.commands import SetLabels
 from controlplane.state.homes import has_local_data
-from controlplane.state.last_tasks import runs_once
+from controlplane.state.last_tasks import is_not_restarted, runs_once
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Service, State, Task
 from orb.data_folders import database_folders, runs_database
@@ -76,7 +76,7 @@ def effects_of_labels(state: State, command: SetLabels) -> LabelEffects:
     for service in state.services.values():
         placement = service.spec.task.placement
         suited = before.suits(placement, node.name)
-        if suited == after.suits(placement, node.name) or _is_one_time_work(service):
+        if suited == after.suits(placement, node.name) or _is_one_time_work(state, service):
             continue
         tasks = list(_placed(state, service))
         if not suited:
@@ -92,9 +92,11 @@ def effects_of_labels(state: State, command: SetLabels) -> LabelEffects:
     return LabelEffects(node.name, *(tuple(sorted(keys)) for keys in groups))
 
 
-def _is_one_time_work(service: Service) -> bool:
-    """A database with `restart: on-failure` and no port only looks like such work."""
-    return runs_once(service.spec) and not runs_database(service.spec.task)
+def _is_one_time_work(state: State, service: Service) -> bool:
+    """A database only looks like such work, and so may a service with `on-failure` that runs."""
+    if not runs_once(service.spec) or runs_database(service.spec.task):
+        return False
+    return is_not_restarted(service.spec) or not any(one.ready for one in _placed(state, service))
 
 
 def _looks_for_node(nodes: Suitability, placement: Placement, task: Task) -> bool:

@@ -7,7 +7,7 @@ from controlplane.api.look import Look
 from controlplane.api.nodes import listed
 from controlplane.reconcilers.drain import is_bound, why_it_is_kept
 from controlplane.reconcilers.survey import NO_NODE_MS, Survey
-from controlplane.state.last_tasks import runs_once
+from controlplane.state.last_tasks import is_not_restarted
 from controlplane.state.tables import Service, Task
 from orb.ids import ServiceKey
 from orb.lifecycle import TaskState
@@ -19,7 +19,7 @@ def why_misplaced(look: Look, key: ServiceKey) -> str:
     service = look.state.services.get(key)
     if service is None or not service.spec.task.placement.constraints:
         return ""
-    if service.spec.is_global or runs_once(service.spec):
+    if service.spec.is_global or is_not_restarted(service.spec):
         return ""
     seen = look.survey
     tasks = list(_unsuited(seen, service))

@@ -7,12 +7,11 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import NamedTuple
 
-from controlplane.reconcilers.drain_turns import GETS_READY_MS, WAITS_IN_VAIN_MS, is_server
+from controlplane.reconcilers.drain_turns import GETS_READY_MS, WAITS_IN_VAIN_MS, is_work
 from controlplane.reconcilers.replica_tasks import Place, has_failed
 from controlplane.reconcilers.returning import has_ended_for_good
 from controlplane.reconcilers.survey import Survey
 from controlplane.state import colocation
-from controlplane.state.last_tasks import runs_once
 from controlplane.state.records import Cause
 from controlplane.state.tables import ENDED_TASKS_PER_REPLICA_MAX, Task
 from orb.ids import NodeName, ReplicaKey
@@ -59,9 +58,7 @@ def arrivals(survey: Survey) -> Iterator[Arrival]:
 def drained_task(survey: Survey, place: Place) -> Task | None:
     """The last task that has run, if Orb has stopped it on a draining node and the replica waits
     for the same version again."""
-    spec = place.service.spec
-    is_work = runs_once(spec) and not is_server(spec)
-    if spec.is_global or is_work or any(map(_has_worked, place.stopping)):
+    if place.service.spec.is_global or any(map(_has_worked, place.stopping)):
         return None
     if any(_has_arrived(survey, task) for task in place.wanted):
         return None
@@ -70,6 +67,8 @@ def drained_task(survey: Survey, place: Place) -> Task | None:
         return None
     node = survey.node_of(last)
     if node is None or node.availability is not Availability.DRAINING:
+        return None
+    if is_work(survey.state, place.service):
         return None
     return last if any(part.revision == last.revision for part in survey.parts(place)) else None
 

@@ -21,7 +21,8 @@ from controlplane.reconcilers.survey import Survey
 from controlplane.reconcilers.sweep import PROVE_MS
 from controlplane.state import colocation
 from controlplane.state.last_tasks import ended_by_itself, has_completed_work, runs_once
-from controlplane.state.tables import ENDED_TASKS_PER_REPLICA_MAX, Service, Task
+from controlplane.state.lost_work import is_awaited, serves_without_port
+from controlplane.state.tables import ENDED_TASKS_PER_REPLICA_MAX, Service, State, Task
 from orb.ids import Millis, ServiceKey
 from orb.lifecycle import Desired, TaskState
 from orb.spec import ServiceSpec
@@ -98,7 +99,7 @@ def _spare(survey: Survey, service: Service) -> int:
 def _keeps_failing(survey: Survey, place: Place) -> bool:
     """Whether none of the known tasks of a replica that stops first has worked, so that no move is
     the cause."""
-    if len(place.ended) < ENDED_TASKS_PER_REPLICA_MAX or not _must_serve(place):
+    if len(place.ended) < ENDED_TASKS_PER_REPLICA_MAX or not _must_serve(survey, place):
         return False
     return must_stop_first(survey, place) and _last_that_worked(survey, place, PROVE_MS) is None
 
@@ -130,7 +131,7 @@ def _down_for_now(survey: Survey, key: ServiceKey) -> Iterator[Place]:
     for place in survey.kept.get(key, ()):
         last = _last_that_worked(survey, place, 0)
         is_stopped = last is not None and last.desired is Desired.STOP
-        if is_stopped and _must_serve(place) and not is_late(survey, place):
+        if is_stopped and _must_serve(survey, place) and not is_late(survey, place):
             yield place
 
 
@@ -149,7 +150,7 @@ def _unproven(survey: Survey, service: Service, *, is_cut: bool = False) -> Iter
         found = filter(None, (place_of(state, service, one.key) for one in replicas))
         places = [place for place in found if survey.keeps(service, place.replica)]
     for part in (part for place in places for part in lasting_parts(survey, place)):
-        if _must_serve(part) and (is_cut or not is_safe or must_stop_first(survey, part)):
+        if _must_serve(survey, part) and (is_cut or not is_safe or must_stop_first(survey, part)):
             last = _last_that_worked(survey, part, PROVE_MS if is_safe else _watch_ms(service))
             if last is not None and _has_moved(survey, part, last):
                 yield part
@@ -247,14 +248,21 @@ def _last_that_worked(survey: Survey, place: Place, enough_ms: int) -> Task | No
     return max(worked, key=lambda task: (task.wanted, task.id), default=None)
 
 
-def _must_serve(place: Place) -> bool:
+def _must_serve(survey: Survey, place: Place) -> bool:
     """Whether the replica is no work that ends."""
     spec = place.service.spec
     is_done = place.last is not None and has_completed_work(spec, place.last)
-    return is_server(spec) or not (is_done or runs_once(spec))
+    return _is_server(spec) or not (is_done or is_work(survey.state, place.service))
 
 
-def is_server(spec: ServiceSpec) -> bool:
+def is_work(state: State, service: Service) -> bool:
+    """Whether its tasks end by themselves, and nothing shows that they take requests."""
+    if not runs_once(service.spec) or _is_server(service.spec):
+        return False
+    return not serves_without_port(state, service) or is_awaited(state, service)
+
+
+def _is_server(spec: ServiceSpec) -> bool:
     """Whether the service takes requests, whatever its restart policy."""
     return not spec.is_job and bool(spec.task.ports or spec.ingress)
 

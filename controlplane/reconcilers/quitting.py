@@ -10,12 +10,11 @@ from controlplane.reconcilers.sweep import PROVE_MS
 from controlplane.reconcilers.updated import watch_ms
 from controlplane.state.former_revisions import has_been_good, last_done
 from controlplane.state.last_tasks import ended_by_itself, has_succeeded, runs_once
-from controlplane.state.lost_work import is_awaited
+from controlplane.state.lost_work import is_awaited, serves_without_port
 from controlplane.state.tables import Service, State, Task
 from orb.ids import Millis
 from orb.lifecycle import TaskState
-from orb.one_time_work import is_asked_for_health
-from orb.spec import Condition, RestartCondition
+from orb.spec import RestartCondition
 
 SERVED_MS: Final = 60_000
 """How long a former version must have been healthy to show that a service without a port serves."""
@@ -38,15 +37,6 @@ def ends_unlike_before(state: State, place: Place) -> bool:
     if not is_server or is_awaited(state, service):
         return False
     return _kept_running(state, place) or replaces_server(state, service)
-
-
-def serves_without_port(state: State, service: Service) -> bool:
-    """Whether it looks like a server that only other services call, although its restart policy
-    suits work too. Stack files for Swarm give all services `on-failure`."""
-    spec = service.spec
-    if spec.is_job or spec.restart.ends_if_lost:
-        return False
-    return is_asked_for_health(spec.task) or is_awaited(state, service, Condition.HEALTHY)
 
 
 def _has_served_before(place: Place, last: Task) -> bool:

@@ -192,7 +192,13 @@ def has_succeeded(task: Task) -> bool:
 def runs_once(spec: ServiceSpec) -> bool:
     """Whether its tasks do some work and end, so that stopping one loses work. A service that
     publishes ports is a server, even if it restarts only after failures."""
-    if spec.is_job or spec.restart.condition is RestartCondition.NONE or spec.restart.ends_if_lost:
+    if is_not_restarted(spec):
         return True
     is_server = bool(spec.task.ports or spec.ingress)
     return spec.restart.condition is RestartCondition.ON_FAILURE and not is_server
+
+
+def is_not_restarted(spec: ServiceSpec) -> bool:
+    """Whether it is a job, or a crash ends it. A service with `on-failure` may be a server."""
+    policy = spec.restart
+    return spec.is_job or policy.condition is RestartCondition.NONE or policy.ends_if_lost

@@ -12,7 +12,7 @@ from controlplane.state.one_time_tasks import is_tied, may_listen
 from controlplane.state.tables import Service, State, Task
 from orb.ids import ServiceKey, TaskId
 from orb.lifecycle import Desired, NodeStatus, TaskState
-from orb.one_time_work import looks_like_work
+from orb.one_time_work import is_asked_for_health, looks_like_work
 from orb.spec import Condition, RestartCondition, ServiceSpec
 
 ABANDONS_RULES: Final = 3
@@ -87,6 +87,15 @@ def is_awaited(state: State, service: Service, until: Condition = Condition.COMP
         for name in state.services_of_app.get(app, ())
         for each in state.services[ServiceKey(*app, name)].spec.depends_on
     )
+
+
+def serves_without_port(state: State, service: Service) -> bool:
+    """Whether it looks like a server that only other services call, although its restart policy
+    suits work too. Stack files for Swarm give all services `on-failure`."""
+    spec = service.spec
+    if spec.is_job or spec.restart.ends_if_lost:
+        return False
+    return is_asked_for_health(spec.task) or is_awaited(state, service, Condition.HEALTHY)
 
 
 def abandoned(lost: Task) -> Task:

@@ -27,11 +27,13 @@ from tests.api.looks import a_look
 from tests.api.test_majorities import Server
 from tests.factories import a_service_spec, a_volume, joining
 from tests.reconcilers.settling import failed
+from tests.reconcilers.test_failed_moves import exits
 from tests.reconcilers.test_joiners import Real
 
 ON_SSD = Placement(constraints=("node.platform.os==linux", "node.labels.disk==ssd"))
 WITH_DATA = a_service_spec("db", replicas=1, mounts=(a_volume(),), placement=ON_SSD)
 WITHOUT_DATA = a_service_spec("db", replicas=1, placement=ON_SSD)
+ON_FAILURE = RestartPolicy(condition=RestartCondition.ON_FAILURE)
 NAMED = (
     "shop.db: db/1 cannot move, and would stay down after a crash or restart: n1 no longer meets "
     "the constraint 'node.labels.disk==ssd'; correct the labels with `orbctl label`, or the "
@@ -60,6 +62,7 @@ def on_first_node(spec: ServiceSpec) -> Real:
     [
         pytest.param(WITH_DATA, "ssd", (NAMED,), id="its data is there"),
         pytest.param(WITHOUT_DATA, "hdd", (NAMED,), id="no other node suits"),
+        pytest.param(replace(WITH_DATA, restart=ON_FAILURE), "ssd", (NAMED,), id="on-failure"),
         pytest.param(WITHOUT_DATA, "ssd", (), id="it is about to move"),
     ],
 )
@@ -233,3 +236,12 @@ async def test_a_database_that_is_a_sidecar_moves_with_the_constraints_of_its_se
     cluster.run(10, 2_000)
     moves = UNMET[1].replace("shop.db", "shop.vpn")
     assert await ask(cluster, "n1", "hdd") == (False, [moves, LEAVES], "ssd")
+
+
+async def test_a_service_with_on_failure_is_named_while_it_runs() -> None:
+    cluster = on_first_node(replace(WITH_DATA, restart=ON_FAILURE))
+    assert await ask(cluster, "n1", "hdd") == (True, UNMET[1:], "hdd")
+    label(cluster, "n1", "ssd")
+    cluster.behaviour = exits
+    cluster.run(10, 2_000)
+    assert await ask(cluster, "n1", "hdd") == (True, [], "hdd")

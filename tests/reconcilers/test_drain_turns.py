@@ -19,6 +19,7 @@ from tests.reconcilers.test_failed_moves import (
     HELD,
     NEVER,
     PORTS,
+    THREE_TIMES,
     crashes,
     crashes_soon,
     drain,
@@ -183,8 +184,32 @@ def test_a_replica_that_fails_anyway_holds_up_only_the_last_one_and_databases(
     assert left(toy) == stay
 
 
-def test_the_drain_waits_for_the_successor_of_a_server_without_restarts():
-    toy = started(replace(STARTS_FIRST, replicas=1, restart=NEVER))
+INTERNAL = a_service_spec(
+    replicas=3, restart=THREE_TIMES, task=a_task_spec(healthcheck=Healthcheck(test=("CMD", "ok")))
+)
+
+
+@pytest.mark.parametrize(
+    ("task", "staying"), [(INTERNAL.task, ["web/2", "web/3"]), (a_task_spec(), [])]
+)
+def test_a_health_check_shows_that_replicas_without_a_port_must_take_turns(task, staying):
+    toy = started(replace(INTERNAL, task=task))
+    fails_on(toy, "n2", hangs)
+    drain(toy, "n1")
+    toy.run(100, 5_000)
+    assert left(toy) == staying
+    toy.behaviour = lambda one: (
+        Report(task=one.id, state=TaskState.RUNNING, ready=True)
+        if one.wanted and not one.ready
+        else None
+    )
+    toy.run(100, 5_000)
+    assert left(toy) == []
+
+
+@pytest.mark.parametrize("web", [replace(STARTS_FIRST, restart=NEVER), INTERNAL])
+def test_the_drain_waits_for_the_successor_of_a_server_that_looks_like_work(web):
+    toy = started(replace(web, replicas=1))
     fails_on(toy, "n2", pulls)
     drain(toy, "n1")
     toy.run(10, 5_000)
