@@ -1,9 +1,11 @@
 """Warns where `restart` does less than that of Compose."""
 
 import os
+import posixpath
 from collections.abc import Collection, Iterator
 
 from cli.formatting import listed
+from orb.contents import Grant
 from orb.errors import OrbError
 from orb.one_time_work import looks_like_work
 from orb.spec import AppSpec, ServiceSpec
@@ -50,4 +52,13 @@ def _has_other_files(running: ServiceSpec, declared: ServiceSpec | None) -> bool
     """Stored secrets do not count: a manifest has no digest of them."""
     grants = declared.task.container.files if declared else ()
     has = {one.target: one.digest for one in running.task.container.files}
-    return bool(has) and any(one.digest not in {"", has.get(one.target)} for one in grants)
+    is_edited = any(one.digest not in {"", has.get(one.target)} for one in grants)
+    return bool(has) and (is_edited or _has_deleted_file(has.keys(), grants))
+
+
+def _has_deleted_file(running: Collection[str], grants: Collection[Grant]) -> bool:
+    """Whether a file is gone from a sent folder. An override may have added one to the default
+    folders of configs and secrets."""
+    targets = {one.target for one in grants}
+    folders = {posixpath.dirname(one) for one in targets} - {"/", "/run/secrets"}
+    return any(posixpath.dirname(one) in folders for one in running if one not in targets)

@@ -174,9 +174,10 @@ def content_of(mount: Mount, source: str, context: Context) -> str:
     try:
         files = _small_files(path)
         parts = [f"{file.relative_to(path)}\0{digest_of(file.read_bytes())}" for file in files]
+        is_known = parts or (path.is_dir() and all(is_placeholder(x.name) for x in path.iterdir()))
     except OSError, ValueError:
         return ""
-    return digest_of("\n".join(parts).encode(errors="surrogateescape")) if parts else ""
+    return digest_of("\n".join(parts).encode(errors="surrogateescape")) if is_known else ""
 
 
 def _counted(grants: list[Grant]) -> str:

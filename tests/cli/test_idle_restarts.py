@@ -30,6 +30,7 @@ EDITED = (
         ("db", {"conf/site": "new"}, [OFF]),
         ("web", {"conf/site": "new"}, [EDITED]),
         ("web", {"conf/other": "new"}, [EDITED]),
+        ("web", {"conf/extra": None}, [EDITED]),
         ("shop", {"conf/site": "new"}, [OFF, EDITED]),
         ("shop.web", {"conf/site": "new", "compose.yaml": MANIFEST.replace("shop", "blog")}, []),
         ("shop.web", {"compose.yaml": "services: ["}, []),
@@ -38,13 +39,17 @@ EDITED = (
 def test_a_restart_says_what_it_leaves(orbctl, cluster, home, *, name, change, warnings):
     (home / "conf").mkdir()
     (home / "conf/site").write_text("old")
+    (home / "conf/extra").write_text("more")
     (home / "compose.yaml").write_text(MANIFEST)
     spec = manifest.load((), environment={}).app
     cluster.description.spec.CopyFrom(to_message(spec, types_pb2.AppSpec))
     cluster.services = [a_service_view(), a_service_view("db")]
     cluster.releases = [a_release_view(1)]
     for file, text in change.items():
-        (home / file).write_text(text)
+        if text is None:
+            (home / file).unlink()
+        else:
+            (home / file).write_text(text)
     result = orbctl("restart", "-d", name)
     said = [line for line in result.stderr.splitlines() if line.startswith("warning")]
     assert (result.exit_code, said) == (0, warnings)

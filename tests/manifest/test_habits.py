@@ -351,3 +351,16 @@ def test_an_env_file_that_is_listed_twice_counts_at_its_first_position(
     found = loaded(tmp_path, f"services: {{web: {{image: i, env_file: [{files}]}}}}")
     assert found.app.services[0].task.container.environment == {"X": value}
     assert len(found.warnings) == warnings
+
+
+@pytest.mark.parametrize("placeholders", [(), (".gitkeep",)])
+def test_the_first_file_in_an_empty_folder_changes_the_task(tmp_path: Path, placeholders) -> None:
+    (tmp_path / "sql").mkdir()
+    (tmp_path / "compose.yaml").write_text("services: {a: {image: a, volumes: ['./sql:/s:ro']}}")
+
+    def task_with(*names: str):
+        for name in names:
+            (tmp_path / "sql" / name).write_text("")
+        return load([tmp_path / "compose.yaml"], environment={}, here=True).app.services[0].task
+
+    assert not task_with(*placeholders).runs_as(task_with("1.sql"))
