@@ -39,6 +39,19 @@ def ends_unlike_before(state: State, place: Place) -> bool:
     return _kept_running(state, place) or replaces_server(state, service)
 
 
+def last_long_served(state: State, place: Place, now: Millis) -> Task | None:
+    """The newest task that shows a service without a port to be a server. Retries of a failed
+    release must not displace it from the history."""
+    service = place.service
+    if service.spec.restart.condition is not RestartCondition.ON_FAILURE:
+        return None
+    if not (runs_once(service.spec) and serves_without_port(state, service)):
+        return None
+    tasks = (*place.wanted, *place.stopping, *place.ended)
+    proven = (task for task in tasks if _ready_ms(task, now) >= SERVED_MS)
+    return max(proven, key=lambda task: task.id, default=None)
+
+
 def _has_served_before(place: Place, last: Task) -> bool:
     """Whether another revision was ready for long. Work may just have been interrupted."""
     tasks = (*place.wanted, *place.stopping, *place.ended)

@@ -6,6 +6,7 @@ from typing import Final
 from controlplane.reconcilers.arrivals import drained_task
 from controlplane.reconcilers.drain_turns import unproven_move
 from controlplane.reconcilers.long_stops import last_awaited
+from controlplane.reconcilers.quitting import last_long_served
 from controlplane.reconcilers.replica_tasks import (
     Place,
     has_completed,
@@ -53,7 +54,8 @@ def _old_tasks(survey: Survey) -> Iterator[TaskId]:
             if old:
                 moved = drained_task(survey, place), unproven_move(survey, place)
                 kept = (*_of_use(survey, place), _last_placed(place), _last_served(place), *moved)
-                yield from (task.id for task in old if task not in kept)
+                proof = last_long_served(survey.state, place, survey.now)
+                yield from (task.id for task in old if task not in (*kept, proof))
 
 
 def _of_use(survey: Survey, place: Place) -> Sequence[Task | None]:

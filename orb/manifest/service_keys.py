@@ -176,7 +176,7 @@ HEALTHCHECK: Final[Table] = table(
 )
 
 GRANT: Final[Table] = table(
-    honoured("gid", "the group of the file; default 0"),
+    honoured("gid", "the group of the file; default 0, also if `uid` or `user` is set"),
     honoured(
         "mode",
         "the permissions; unlike in Compose, also of a `file`. Default: 0444, "

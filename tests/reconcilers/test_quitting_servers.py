@@ -278,6 +278,18 @@ def test_a_server_with_a_health_check_needs_no_port_for_its_rollback(order):
     )
 
 
+def test_such_a_version_is_rolled_back_however_often_it_is_retried_at_once():
+    good, bad = (
+        replace(checked(one, order=UpdateOrder.STOP_FIRST), replicas=1) for one in ("1", "quits")
+    )
+    shop = Quitting().apply(good)
+    shop.toy.run(60, 10_000)
+    for attempt in range(1, 6):
+        shop.toy.apply_app(bad)
+        shop.toy.run(20, 2_000)
+        assert (shop.toy.release()[0], [*shop.ready().values()]) == (1 + 2 * attempt, ["1"])
+
+
 @pytest.mark.parametrize(("seconds", "is_named"), [(60, False), (700, True)])
 def test_status_names_such_a_server_if_it_ends_after_a_long_time(seconds, is_named):
     toy = Toy()
