@@ -76,6 +76,9 @@ class Prober:
         """Whether a declared port has accepted a connection."""
         self._opened_at: Millis | None = None
         """When the port of its ingress has first accepted a connection."""
+        self._answered_at = 0
+        """The port at which an older task has answered during this start. It still counts if that
+        task fails a check, or its node is silent."""
         self._unanswered = 0
         self._started_at: Millis | None = None
         self._since: Millis | None = None
@@ -103,6 +106,8 @@ class Prober:
         each probe. The *ingress* may change meanwhile."""
         while is_kept or not verdict.is_dead(check, self.health):
             await self._wait(check, tell)
+            if ingress().answers:
+                self._answered_at = ingress().number
             if not (await self._awaits_ingress(check, ingress()) or await self._awaits_port(check)):
                 await self._ask(check, ingress())
             self.is_given_up = verdict.is_dead(check, self.health)
@@ -201,7 +206,7 @@ class Prober:
         """Why a start is not over although the check passes: unlike the task that it replaces, it
         listens where no connection arrives. A closed port is no reason: a standby may open it only
         when that task has stopped."""
-        if self.health.was_ready or not port.answers:
+        if self.health.was_ready or not port.number or port.number != self._answered_at:
             return ""
         try:
             _, answer = await self._runtime.probe(self._task, ("TCP", str(port.number)), REACH_MS)

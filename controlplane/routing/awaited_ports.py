@@ -2,7 +2,7 @@
 
 Such a port need not be in the spec of the task, because an ingress changes without a restart.
 A task with a health check waits only while it listens at the wrong address, as on loopback, and
-only for a port at which the task that it replaces still answers.
+only for a port at which an older version has answered meanwhile.
 """
 
 from collections.abc import Iterator
@@ -13,12 +13,13 @@ from controlplane.routing.detours import sharing_network
 from controlplane.routing.entry_points import first_port
 from controlplane.routing.moved_entry_points import is_served
 from controlplane.routing.renumbered import spec_at
-from controlplane.state.former_revisions import in_last_done
+from controlplane.state.former_revisions import has_been_good, in_last_done
 from controlplane.state.tables import Service, State, Task
 from orb.ids import ReplicaKey, ServiceKey
 from orb.lifecycle import Desired
 from orb.spec import ServiceSpec
 from orb.traffic import Ingress
+from orb.work import first_tcp_port
 
 REPLICAS_ASKED: Final = 3
 """Replicas at each end of a service in which a task that answers is looked for; an update reaches
@@ -63,20 +64,39 @@ def _of_ingress(state: State, service: Service, task: Task) -> Awaited:
 
 
 def _of_replaced(state: State, service: Service, task: Task) -> Awaited:
-    """The port at which an older version of the replica answers. If its first port did not, its
-    message would say so. A sidecar may use that port on loopback, or serve it."""
-    older = (one for one in state.tasks_in(task.replica) if one.revision != task.revision)
-    old = next((one for one in older if is_served(state, one) and not one.message), None)
-    if old is None or any(sharing_network(state, service)):
+    """The first port, or else that of an ingress, if the task is of an untried version. A sidecar
+    may use that port on loopback, or serve it. The port is named also while no older task answers:
+    the agent goes on waiting if it has begun to."""
+    others = (one for one in _near(state, service, task) if one.revision != task.revision)
+    older = [one for one in others if one.ready or one.served_since]
+    if not older or task.revision != service.revision or any(sharing_network(state, service)):
         return NO_PORT
-    before, spec = (spec_at(state, service, one.revision) for one in (old, task))
-    if before.task.healthcheck_disabled or spec.task.container.networking.mode:
+    spec, rule = service.spec, awaited_rule(service.spec)
+    port = first_port(spec) or (rule.port if rule else 0)
+    if not port or spec.task.container.networking.mode not in {"", "bridge"}:
         return NO_PORT
-    rule = awaited_rule(spec)
-    if rule and any(one.container == rule.port for one in old.ports):
-        return Awaited(rule.port, answers=True)
-    port = first_port(spec)
-    return Awaited(port, answers=True) if port and port == first_port(before) else NO_PORT
+    if state.releases[service.key.owner][state.apps[service.key.owner].release].restores:
+        return NO_PORT
+    if has_been_good(state, service.key, spec):
+        return NO_PORT
+    return Awaited(port, any(_answers_at(state, one, port) for one in older))
+
+
+def _answers_at(state: State, task: Task, port: int) -> bool:
+    """If its first port did not answer, its message would say so."""
+    spec = state.spec_of(task)
+    if not is_served(state, task) or task.message or spec.healthcheck_disabled:
+        return False
+    first = first_tcp_port(spec.ports)
+    return first == port if first else any(one.container == port for one in task.ports)
+
+
+def _near(state: State, service: Service, task: Task) -> Iterator[Task]:
+    """The tasks of the *service* with the number of that *task*, and those at both ends."""
+    numbers = state.replicas_of_service.get(service.key, {})
+    ends = (*islice(numbers, REPLICAS_ASKED), *islice(reversed(numbers), REPLICAS_ASKED))
+    for number in dict.fromkeys((task.replica.number, *ends)):
+        yield from state.tasks_in(ReplicaKey(*service.key, number))
 
 
 def awaited_rule(spec: ServiceSpec) -> Ingress | None:
@@ -107,18 +127,15 @@ def _owners(state: State, service: Service, rule: Ingress) -> Iterator[Service]:
 def _answers_before(state: State, service: Service, rule: Ingress, task: Task) -> bool:
     """Whether the *task* replaces one of the *service* that gets the requests of that rule."""
     ports: dict[int, int] = {}
-    numbers = state.replicas_of_service.get(service.key, {})
-    ends = (*islice(numbers, REPLICAS_ASKED), *islice(reversed(numbers), REPLICAS_ASKED))
-    for number in dict.fromkeys((task.replica.number, *ends)):
-        for other in state.tasks_in(ReplicaKey(*service.key, number)):
-            is_replaced = other.revision != task.revision or other.replica == task.replica
-            if not (is_replaced and is_served(state, other)):
-                continue
-            if other.revision not in ports:
-                rules = spec_at(state, service, other.revision).ingress
-                same = (one.port for one in rules if one.where == rule.where)
-                ports[other.revision] = next(same, rule.port)
-            port = ports[other.revision]  # 0: its first one
-            if any(port in {0, one.container} for one in other.ports):
-                return True
+    for other in _near(state, service, task):
+        is_replaced = other.revision != task.revision or other.replica == task.replica
+        if not (is_replaced and is_served(state, other)):
+            continue
+        if other.revision not in ports:
+            rules = spec_at(state, service, other.revision).ingress
+            same = (one.port for one in rules if one.where == rule.where)
+            ports[other.revision] = next(same, rule.port)
+        port = ports[other.revision]  # 0: its first one
+        if any(port in {0, one.container} for one in other.ports):
+            return True
     return False

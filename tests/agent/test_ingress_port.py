@@ -104,6 +104,9 @@ def test_a_checked_successor_on_loopback_waits_while_the_old_task_answers(ports)
         True,
         True,
     ]
+    unsure = replace(one, ingress_answers=False)
+    assert readiness(NEVER, (one, 9), (unsure, 99), answer=LOOPBACK) == [False, False]
+    assert readiness(NEVER, (unsure, 99), answer=LOOPBACK) == [True]
     assert readiness(100, (one, 99), (one, 9), answer=LOOPBACK) == [False, True]
 
 

@@ -10,7 +10,7 @@ from controlplane.state.tables import State, Task
 from orb.colocation import Ties
 from orb.ids import NodeName, TaskId
 from orb.lifecycle import Desired
-from orb.spec import Healthcheck, Port
+from orb.spec import Healthcheck, Port, ServiceSpec
 from tests.dispatcher.test_sessions import told
 from tests.factories import a_service
 from tests.reconcilers.test_cost_of_renames import calls
@@ -54,8 +54,8 @@ def test_no_task_waits_that_has_been_ready() -> None:
     assert awaited(releasing(OLD, replace(NEW, served_since=NEW.since))) == (0, False)
 
 
-@pytest.mark.parametrize(("first", "expected"), [(81, (81, True)), (22, (22, True))])
-def test_a_further_port_is_awaited_only_if_it_has_decided_before(first, expected) -> None:
+@pytest.mark.parametrize(("first", "expected"), [(81, (81, True)), (22, (0, False))])
+def test_a_declared_port_is_awaited_only_if_it_has_decided_before(first, expected) -> None:
     before = spec("web", Port(target=first), Port(target=81), host=replace(HOST, port=81))
     after = spec("web", Port(target=22), Port(target=81), host=replace(HOST, port=81))
     assert awaited(state_after(before, [a_service(spec=after, revision=2)], OLD, NEW)) == expected
@@ -92,35 +92,39 @@ def test_the_wait_has_a_limit_if_a_sidecar_may_be_the_one_that_listens(mode, dec
     assert awaited(state) == expected
 
 
-@pytest.mark.parametrize(
-    ("old", "expected"),
-    [
-        (OLD, (81, True)),
-        (task(1, "web/2", port=81), (0, False)),
-        (task(1, "web/1", port=5), (0, False)),
-    ],
-)
-def test_a_task_with_a_health_check_waits_only_for_the_port_of_its_replica(old, expected) -> None:
-    state = releasing(old, NEW)
-    web = state.services[WEB]
-    checked = replace(web.spec.task, healthcheck=Healthcheck(test=("CMD", "true")))
-    state.services[WEB] = replace(web, spec=replace(web.spec, task=checked))
-    assert awaited(state) == expected
+def checked(*ports: int, test: str = "old") -> ServiceSpec:
+    made = spec("web", *(Port(target=one) for one in ports), host=replace(HOST, port=81))
+    return replace(made, task=replace(made.task, healthcheck=Healthcheck(test=("CMD", test))))
+
+
+def updating(before: ServiceSpec, after: ServiceSpec, old: Task = OLD) -> State:
+    return state_after(before, [a_service(spec=after, revision=2)], old, NEW)
 
 
 @pytest.mark.parametrize(
-    ("old", "port", "expected"),
+    ("before", "after", "old", "expected"),
     [
-        (OLD, 81, (81, True)),
-        (OLD, 82, (0, False)),
-        (replace(OLD, message="it listens on 127.0.0.1:81"), 81, (0, False)),
-        (replace(OLD, ready=False), 81, (0, False)),
-        (replace(OLD, revision=2), 81, (0, False)),
+        ((81,), (81,), OLD, (81, True)),
+        ((), (), OLD, (81, True)),
+        ((22,), (22,), OLD, (22, True)),
+        ((81,), (81,), task(1, "web/2", port=81), (81, True)),
+        ((), (), task(1, "web/1", port=5), (81, False)),
+        ((81,), (82, 81), OLD, (82, False)),
+        ((81,), (81,), replace(OLD, message="it listens on 127.0.0.1:81"), (81, False)),
+        ((81,), (81,), replace(OLD, ready=False, served_since=OLD.since), (81, False)),
+        ((81,), (81,), replace(OLD, revision=2), (0, False)),
     ],
 )
-def test_the_first_port_is_awaited_while_the_older_version_answers_there(old, port, expected):
-    before, after = (spec("web", Port(target=one)) for one in (81, port))
-    assert awaited(state_after(before, [a_service(spec=after, revision=2)], old, NEW)) == expected
+def test_a_checked_version_learns_whether_an_older_one_answers(before, after, old, expected):
+    assert awaited(updating(checked(*before), checked(*after, test="new"), old)) == expected
+
+
+def test_a_rollback_and_a_version_that_was_good_wait_for_no_port() -> None:
+    assert awaited(updating(checked(81), checked(81))) == (0, False)
+    state = updating(checked(81), checked(81, test="new"))
+    releases = state.releases[WEB.owner]
+    releases[2] = replace(releases[2], restores=1)
+    assert awaited(state) == (0, False)
 
 
 def starting(count: int) -> list[Task]:
