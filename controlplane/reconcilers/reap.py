@@ -16,7 +16,7 @@ from controlplane.reconcilers.replica_tasks import (
     repeats_work,
 )
 from controlplane.reconcilers.survey import Survey
-from controlplane.reconcilers.updated import shows_update
+from controlplane.reconcilers.updated import last_served
 from controlplane.state.commands import ReapReplicas, ReapTasks
 from controlplane.state.finishing import is_meant_to_end
 from controlplane.state.former_revisions import data_of, good_revisions, left_by_rollback
@@ -53,7 +53,12 @@ def _old_tasks(survey: Survey) -> Iterator[TaskId]:
             old = place.ended[:-ENDED_TASKS_PER_REPLICA_MAX]
             if old:
                 moved = drained_task(survey, place), unproven_move(survey, place)
-                kept = (*_of_use(survey, place), _last_placed(place), _last_served(place), *moved)
+                kept = (
+                    *_of_use(survey, place),
+                    _last_placed(place),
+                    _last_as_worker(place),
+                    *moved,
+                )
                 proof = last_long_served(survey.state, place, survey.now)
                 yield from (task.id for task in old if task not in (*kept, proof))
 
@@ -70,7 +75,7 @@ def _of_use(survey: Survey, place: Place) -> Sequence[Task | None]:
     before = next((task for task in reversed(place.ended) if task.revision == left), None)
     late = next((task for task in reversed(place.ended) if task.never_ready), None)
     service = place.service
-    updated = shows_update(survey.state, service, place.ended) if service.stops_first else None
+    updated = last_served(service, place.ended) if service.stops_first else None
     is_given_up = release.status is ReleaseStatus.PAUSED and has_used_up_attempts(place, survey.now)
     given_up = place.last if is_given_up else None
     return _last_good(survey, place), done, before, late, updated, given_up
@@ -84,7 +89,7 @@ def _last_placed(place: Place) -> Task | None:
     return max(placed, key=lambda task: task.id, default=None)
 
 
-def _last_served(place: Place) -> Task | None:
+def _last_as_worker(place: Place) -> Task | None:
     """The last task that has served, unless one has completed since. It shows that the service is a
     worker, whose later tasks are replaced if they hang at their start."""
     spec = place.service.spec

@@ -34,27 +34,21 @@ def _is_kept_by_rollback(state: State, key: ReplicaKey, old: int) -> bool:
     back = current(state, app)
     if back is None or key.service not in upgraded_in(state, back):
         return False
-    last, wanted = _last_served(service, state.tasks_in(key)), service.spec.task
+    last, wanted = last_served(service, state.tasks_in(key)), service.spec.task
     has_served = last is not None and has_same_image(state.spec_of(last), wanted)
     return has_served and not has_same_image(state.specs[key.owner, old], wanted)
 
 
-def shows_update(state: State, service: Service, tasks: Iterable[Task]) -> Task | None:
-    """The task that this module's decisions need, also after many that have failed."""
-    back = current(state, service.key.owner)
-    is_kept = back is not None and service.key.service in upgraded_in(state, back)
-    is_kept = is_kept or is_left_with_new_secrets(state, service)
-    return _last_served(service, tasks) if is_kept else updated_by(service, tasks)
-
-
-def _last_served(service: Service, tasks: Iterable[Task]) -> Task | None:
+def last_served(service: Service, tasks: Iterable[Task]) -> Task | None:
+    """The task that shows which version has last used the data. A rollback needs it, also after a
+    restart and many tasks that have failed."""
     served = (task for task in tasks if task.served_since and not _failed_early(service, task))
     return max(served, key=lambda task: task.id, default=None)
 
 
 def updated_by(service: Service, tasks: Iterable[Task]) -> Task | None:
     """The task which shows that its replica is updated; None if it is not."""
-    last = _last_served(service, tasks)
+    last = last_served(service, tasks)
     return last if last is not None and last.revision == service.revision else None
 
 
@@ -63,7 +57,7 @@ def is_untried_with_secrets(state: State, service: Service, tasks: Iterable[Task
     One that has served keeps them, also after a restart: the former content may have leaked."""
     if not is_left_with_new_secrets(state, service):
         return False
-    last = _last_served(service, tasks)
+    last = last_served(service, tasks)
     return last is None or not state.spec_of(last).runs_as(service.spec.task)
 
 

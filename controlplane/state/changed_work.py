@@ -116,6 +116,17 @@ def _is_repeated(state: State, then: Release, old: ServiceSpec) -> bool:
     return any(old.name in one.changed_work for one in later)
 
 
+def first_notes(state: State, good: Release | None) -> set[int]:
+    """For each completed work, the first release after the *good* one that has changed or removed
+    it. Without that note, a rollback would run the work again."""
+    if good is None:
+        return set()
+    kept = state.releases[good.app]
+    later = (kept[number] for number in sorted(kept, reverse=True) if number > good.number)
+    first = {name: one.number for one in later for name in (*one.changed_work, *one.removed_work)}
+    return set(first.values())
+
+
 def _had_completed(state: State, then: Release, old: ServiceSpec) -> bool:
     """Whether this version had completed when a later release first changed or removed it."""
     kept = state.releases[then.app]

@@ -300,7 +300,7 @@ def _forget_old(state: State, key: AppKey) -> None:
         needed = (number, good.number if good is not None else number)
         used = untried.ways_back(state, key)
         if state.rules >= KEEPS_POLICIES_RULES:
-            used |= releases_in_use(state, key, good)
+            used |= releases_in_use(state, key, good) | changed_work.first_notes(state, good)
         _, oldest = min((each in used, each) for each in kept if each not in needed)
         blobs.drop_release(state, kept[oldest])
 

@@ -12,6 +12,7 @@ from controlplane.state.commands import (
     ScaleService,
     SetSecret,
     StopTasks,
+    UndoRelease,
 )
 from controlplane.state.former_revisions import earlier_spec
 from controlplane.state.records import Cause
@@ -141,6 +142,24 @@ def test_what_has_ended_does_not_run_again_after_many_releases(restart: RestartP
         database = a_service_spec("db", replicas=1, image=f"db:v{version}")
         toy.apply_app(replace(tool(2, RestartPolicy()), depends_on=waits), database)
     toy.run(10)
+    assert of_tool(toy) == done
+
+
+def test_an_undo_past_many_unfinished_releases_does_not_repeat_older_work() -> None:
+    def behaviour(task: Task) -> Report | None:
+        if task.replica.service == "tool":
+            return Report(task=task.id, state=TaskState.STOPPED, exit_code=0, container_id="c")
+        return Report(task=task.id, state=TaskState.RUNNING, ready=task.revision == 1)
+
+    toy, work = Toy(behaviour=behaviour), tool(1)
+    for version in range(RELEASES_PER_APP_MAX + 3):
+        web = a_service_spec(replicas=1, image=f"web:v{version}")
+        container = replace(work.task.container, command=("feb" if version else "jan",))
+        toy.apply_app(replace(work, task=replace(work.task, container=container)), web)
+        toy.run(10 if version < 2 else 0, 2_000)
+    done = of_tool(toy)
+    toy.do(UndoRelease(app=a_service_key().owner))
+    toy.run(10, 2_000)
     assert of_tool(toy) == done
 
 

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from controlplane.state.commands import RegisterNode, ReportTasks, UndoRelease
+from controlplane.state.commands import RegisterNode, ReportTasks, RestartServices, UndoRelease
 from orb.lifecycle import ReleaseStatus, TaskState
 from orb.spec import Dependency, FailureAction, Mode, Port
 from orb.work import Report
@@ -87,6 +87,15 @@ def test_it_stays_if_a_later_release_fails():
     shop.toy.apply_app(server("api::1", "hangs", need), NEW)
     shop.toy.run(20, 1_000)
     assert shop.apply(BAD, NEW).play(["wait"]).serving() == KEPT
+
+
+def test_it_stays_after_a_restart_in_which_both_keep_crashing():
+    shop = Shop().apply(server("api::1", "1"), OLD[1]).apply(server("api::1", "hangs"), NEW)
+    usual, shop.toy.behaviour = shop.toy.behaviour, failed
+    shop.toy.do(RestartServices(app=SHOP))
+    shop.toy.run(25)
+    shop.toy.behaviour = usual
+    assert shop.play(["wait"]).serving() == KEPT
 
 
 def test_it_returns_to_the_networks_of_its_clients_and_leaves_new_dependencies():
