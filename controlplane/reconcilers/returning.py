@@ -24,6 +24,7 @@ from controlplane.state.former_revisions import (
     left_by_rollback,
 )
 from controlplane.state.last_tasks import ended_by_itself, has_succeeded, is_periodic, runs_once
+from controlplane.state.lost_work import is_internal_server
 from controlplane.state.shares import is_in_steps
 from controlplane.state.sidecars import is_forbidden_copy
 from controlplane.state.tables import ENDED_TASKS_PER_REPLICA_MAX, Service, State, Task
@@ -127,7 +128,8 @@ def is_withdrawn(state: State, service: Service, task: Task) -> bool:
     that runs once is left alone."""
     if task.revision not in service.rollout.withdrawn or not is_in_steps(service):
         return False
-    return not runs_once(service.spec) and task.revision not in good_revisions(state, service)
+    is_server = not runs_once(service.spec) or is_internal_server(state, service)
+    return is_server and task.revision not in good_revisions(state, service)
 
 
 def _has_left_withdrawn(state: State, place: Place) -> bool:

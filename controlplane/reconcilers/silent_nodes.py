@@ -27,6 +27,7 @@ from controlplane.state.commands import COPIES_MAX, CreateTasks, LoseTasks, SetN
 from controlplane.state.finishing import may_still_finish
 from controlplane.state.kept_databases import may_be_kept, stays_with_database, with_joined
 from controlplane.state.last_tasks import is_periodic, runs_once
+from controlplane.state.lost_work import is_internal_server
 from controlplane.state.own_commands import SetBrake
 from controlplane.state.records import Cause
 from controlplane.state.tables import Node, Service, Task
@@ -263,7 +264,9 @@ def _stand_ins(survey: Survey) -> Iterator[CreateTasks]:
         if starts_no_tasks(survey, place.service):
             continue
         is_due = survey.now >= next_try_at(place) and not saves_last_attempt(survey, place)
-        if not (is_due and may_have_stand_in(place.service)):
+        # A silent node loses its tasks soon, but one without its engine keeps them.
+        serves = not silent and is_internal_server(survey.state, place.service)
+        if not (is_due and may_have_stand_in(place.service, is_server=serves)):
             continue
         if silent and any(stays_with_database(survey.state, task) for task in place.wanted):
             continue  # the database could not follow, and would lose its requests
@@ -293,11 +296,11 @@ def _awaits_stop(survey: Survey, place: Place) -> bool:
     return stops_first(state, place) or any(each and each.stops_first for each in others)
 
 
-def may_have_stand_in(service: Service) -> bool:
+def may_have_stand_in(service: Service, *, is_server: bool = False) -> bool:
     """Whether two copies do no harm and the service may run on any node."""
     spec = service.spec
     has_data = service.is_stateful or sole_writers.folders(service, spec.task)
-    is_work = runs_once(spec) or is_periodic(spec) or may_still_finish(service)
+    is_work = (runs_once(spec) and not is_server) or is_periodic(spec) or may_still_finish(service)
     return not (has_data or spec.is_global or is_work)
 
 

@@ -98,6 +98,12 @@ def serves_without_port(state: State, service: Service) -> bool:
     return is_asked_for_health(spec.task) or is_awaited(state, service, Condition.HEALTHY)
 
 
+def is_internal_server(state: State, service: Service) -> bool:
+    """Whether it `serves_without_port` with `on-failure`, and nobody waits for its end."""
+    is_restarted = service.spec.restart.condition is RestartCondition.ON_FAILURE
+    return is_restarted and serves_without_port(state, service) and not is_awaited(state, service)
+
+
 def abandoned(lost: Task) -> Task:
     """The *lost* task as a failed one, with the reason. It suggests no restart: after a rollback,
     that would run the previous version."""

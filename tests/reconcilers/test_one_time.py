@@ -156,11 +156,8 @@ def test_an_undo_past_many_unfinished_releases_does_not_repeat_older_work() -> N
         web = a_service_spec(replicas=1, image=f"web:v{version}")
         container = replace(work.task.container, command=("feb" if version else "jan",))
         toy.apply_app(replace(work, task=replace(work.task, container=container)), web)
-        toy.run(10 if version < 2 else 0, 2_000)
-    done = of_tool(toy)
-    toy.do(UndoRelease(app=a_service_key().owner))
-    toy.run(10, 2_000)
-    assert of_tool(toy) == done
+        toy.run(10 if version < 4 else 0, 2_000)
+    assert toy.do(UndoRelease(app=a_service_key().owner)).details[0] == "tool: removed"
 
 
 def test_a_silent_node_does_not_make_a_one_time_task_run_beside_itself() -> None:

@@ -23,6 +23,7 @@ from orb.work import Report
 from tests.api.looks import a_look
 from tests.factories import a_service_key, a_service_spec, a_volume, joining, some_facts
 from tests.reconcilers.settling import Toy, failed, runs_well
+from tests.reconcilers.test_drain_turns import INTERNAL
 from tests.reconcilers.test_joiners import Real
 
 WEB = a_service_spec(replicas=1)
@@ -45,8 +46,9 @@ def stop_engine(*specs: ServiceSpec, nodes: int = 2, ready: bool = False) -> Toy
     return toy
 
 
-def test_a_stateless_replica_starts_on_another_node() -> None:
-    toy = stop_engine(WEB)
+@pytest.mark.parametrize("spec", [WEB, replace(INTERNAL, replicas=1)])
+def test_a_stateless_replica_starts_on_another_node(spec: ServiceSpec) -> None:
+    toy = stop_engine(spec)
     toy.run(10)
     assert toy.living() == ["web/1@n2 r1 RUNNING"]
 
@@ -58,9 +60,17 @@ def test_a_stateless_replica_starts_on_another_node() -> None:
         (WEB, 1, False),
         (a_service_spec(replicas=1, mounts=(a_volume(),)), 2, False),
         (replace(WEB, restart=RestartPolicy(condition=RestartCondition.NONE)), 2, False),
+        (replace(WEB, restart=INTERNAL.restart), 2, False),
         (replace(WEB, update=STOP_FIRST), 2, False),
     ],
-    ids=["still runs", "no other node", "has data", "runs once", "stops first"],
+    ids=[
+        "still runs",
+        "no other node",
+        "has data",
+        "runs once",
+        "may have finished",
+        "stops first",
+    ],
 )
 def test_other_replicas_wait_for_the_engine(spec: ServiceSpec, nodes: int, *, ready: bool) -> None:
     toy = stop_engine(spec, nodes=nodes, ready=ready)

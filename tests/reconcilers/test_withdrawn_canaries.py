@@ -4,15 +4,17 @@ from dataclasses import replace
 
 import pytest
 
-from controlplane.state.commands import Steering
+from controlplane.state.commands import Steering, SteerRollout
 from controlplane.state.tables import Task
 from orb.ids import Millis
 from orb.lifecycle import ReleaseStatus, TaskState
-from orb.spec import ServiceSpec, UpdateOrder
+from orb.spec import ServiceSpec, UpdateConfig, UpdateOrder
 from orb.traffic import RolloutSpec
 from orb.work import Report
+from tests.reconcilers.rejoin_histories import SHOP
 from tests.reconcilers.settling import failed
-from tests.reconcilers.test_joiners import newest, with_data
+from tests.reconcilers.test_drain_turns import INTERNAL
+from tests.reconcilers.test_joiners import Real, newest, with_data
 from tests.reconcilers.test_sidecars import SIDE, WITH_DATA, vpn
 from tests.reconcilers.test_sidecars_in_steps import SINGLES, VPN, Canary
 
@@ -68,6 +70,19 @@ def test_replicas_that_stop_first_return_one_at_a_time() -> None:
     cluster.ship("vpn:v3")
     assert cluster.fewest_ready(40) == 3
     assert cluster.pairs() == ["1 r3+", "2 r1+", "3 r1+", "4 r1+"]
+
+
+def test_so_do_those_of_a_checked_service_with_on_failure_and_no_port() -> None:
+    toy, update = Real(), UpdateConfig(order=UpdateOrder.STOP_FIRST)
+    for version in (1, 2, 3):
+        container = replace(INTERNAL.task.container, image=f"web:{version}")
+        task = replace(INTERNAL.task, container=container)
+        toy.apply_app(replace(INTERNAL, replicas=4, task=task, update=update, rollout=STEPS))
+        toy.run(40, 2_000)
+        if version == 2:
+            toy.do(SteerRollout(app=SHOP, wish=Steering.PROMOTE))
+            toy.run(40, 2_000)
+    assert sorted(one.revision for one in toy.state.tasks.values() if one.ready) == [1, 1, 1, 3]
 
 
 def test_replicas_with_data_get_the_newest_version() -> None:
