@@ -1,9 +1,9 @@
 """Which bound folders of a task have its data."""
 
 import re
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from functools import lru_cache
-from posixpath import splitext
+from posixpath import normpath, splitext
 from typing import Final
 
 from orb.host_paths import is_a_file, is_everywhere
@@ -18,6 +18,12 @@ _USUAL: Final = frozenset({"/data", "/data/db"})
 _OF_ONE_TASK: Final = re.compile(r"\.Task\.(ID|Name)\b")
 _OF_POSTGRES: Final = re.compile(r"/var/lib/(postgresql|pgsql)(/\d+(/\w+)?)?(/data)?|.*/pgdata")
 """Where packages and images of PostgreSQL have its files."""
+_BESIDE_DATA: Final = re.compile(
+    r".*[-_/](files|backups?|dumps?|imports?|exports?|snapshots?|plugins|certs)"
+    r"|/(backups?|dumps?|certs)/.*"
+)
+"""Folders beside the files of a database, even with its name: `/var/lib/mysql-files`."""
+_POSTGRES: Final = re.compile("postgres|postgis|pgvector|timescale")
 _IN_MEMORY: Final = frozenset({"redis", "valkey", "keydb", "dragonfly"})
 _IN_MEMORY_SERVER: Final = re.compile(
     r"(?:^|[;&\n]|(?<!/)/|(?:-e?c|exec|--|entrypoint\.sh|(?:gosu|su-exec) \S+) ) *"
@@ -54,9 +60,34 @@ def main_folders(task: TaskSpec) -> set[str]:
     """Those of them at the path that is most usual for a database. Others may have its imports or
     backups."""
     mounts = [one for one in _written(task) if has_database(task, one.source, one.target)]
-    named = (m for m in mounts if m.target.startswith(_OF_PACKAGES) and DATABASE.search(m.target))
-    usual = (one for one in mounts if one.target in _USUAL)
-    return {one.source for one in [*named] or [*usual] or mounts}
+    main = main_paths(task, [one.target for one in mounts])
+    return {one.source for one in mounts if one.target in main}
+
+
+def main_paths(task: TaskSpec, targets: Collection[str]) -> set[str]:
+    """Of the paths at which a database has volumes or binds, those most usual for its files."""
+    own = {one for one in targets if not is_beside_data(task, one)}
+    named = {one for one in own if one.startswith(_OF_PACKAGES) and DATABASE.search(one)}
+    chosen = {one for one in own if _has_pgdata(task, one)}
+    return chosen | named or own & _USUAL or own or {*targets}
+
+
+def is_beside_data(task: TaskSpec, target: str) -> bool:
+    """Whether a database has only such files as imports or backups at this path."""
+    return bool(_BESIDE_DATA.fullmatch(target)) and not _has_pgdata(task, target)
+
+
+def path_of_files(task: TaskSpec, target: str) -> str:
+    """Where a database with a mount at *target* has its files. Others than PostgreSQL may get its
+    `PGDATA` from a common `env_file`."""
+    container = task.container
+    pgdata = container.environment.get("PGDATA", "")
+    is_read = _has_pgdata(task, target) or _POSTGRES.search(f"{container.image} {target}")
+    return normpath(pgdata) if pgdata and is_read else target
+
+
+def _has_pgdata(task: TaskSpec, target: str) -> bool:
+    return f"{task.container.environment.get('PGDATA', '')}/".startswith(f"{target}/")
 
 
 def runs_alone(service: ServiceSpec) -> bool:

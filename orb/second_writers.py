@@ -10,18 +10,13 @@ from dataclasses import replace
 from itertools import takewhile
 from typing import Final, NamedTuple
 
-from orb.data_folders import database_mounts
+from orb.data_folders import database_mounts, is_beside_data
 from orb.images import repository_of
 from orb.spec import AppSpec, Condition, Mount, MountKind, ServiceSpec
 from orb.volumes import DATABASE, binds_data, is_for_database, keeps_data
 
 _Data = tuple[str, str]
 """A volume or a path of the node, and the folder in it."""
-_BESIDE_DATA: Final = re.compile(
-    r".*[-_/](files|backups?|dumps?|imports?|exports?|snapshots?|plugins|certs)"
-    r"|/(backups?|dumps?|certs)/.*"
-)
-"""Folders that servers may share although they have a database's name: `/var/lib/mysql-files`."""
 _SERVER: Final = re.compile(
     r"(^|[;&\n]|\bexec |\.sh |sh( -\w+)* -\w*c |(gosu|su-exec) \S+ |numactl( -\S+)* )"
     r"[ \t]*+([^\s;&]*/)?"
@@ -54,11 +49,7 @@ def doubled_databases(spec: AppSpec) -> Iterator[SecondWriter]:
     for service in _lasting(spec).services:
         task = service.task
         pgdata = task.container.environment.get("PGDATA", "")
-        mounts = (
-            one
-            for one in database_mounts(task)
-            if f"{pgdata}/".startswith(f"{one.target}/") or not _BESIDE_DATA.fullmatch(one.target)
-        )
+        mounts = (one for one in database_mounts(task) if not is_beside_data(task, one.target))
         for data in map(_data, mounts):
             key = data, pgdata, _program(service), frozenset(task.placement.constraints)
             first = firsts.setdefault(key, service)

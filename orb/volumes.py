@@ -60,7 +60,8 @@ def keeps_data(folder: str) -> bool:
 def is_for_database(path: str) -> bool:
     """Whether the path is like `/data/db`, `/var/lib/mysql` or `/var/lib/postgresql/data`."""
     *above, name = path.split("/")
-    is_named = name == "db" or name.endswith("data") or bool(DATABASE.search(name))
+    is_usual = name == "db" or path == "/bitnami"  # above `/bitnami/kafka` and the like
+    is_named = is_usual or name.endswith("data") or bool(DATABASE.search(name))
     return is_named and "etc" not in above and keeps_data(path)
 
 

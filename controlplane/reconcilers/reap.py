@@ -24,6 +24,7 @@ from controlplane.state.last_tasks import has_completed_work, has_succeeded, wit
 from controlplane.state.replicas import BEGINS_ANEW_RULES
 from controlplane.state.shares import is_in_steps
 from controlplane.state.tables import ENDED_TASKS_PER_REPLICA_MAX, Task
+from orb.data_folders import runs_database
 from orb.ids import ReplicaKey, TaskId
 from orb.lifecycle import ReleaseStatus
 
@@ -127,7 +128,7 @@ def _is_remembered(survey: Survey, place: Place) -> bool:
     ):
         return True
     is_of_use = place.service.is_stateful or (
-        spec.is_global and _records_completed_work(survey, place)
+        spec.is_global and (runs_database(spec.task) or _records_completed_work(survey, place))
     )
     return is_of_use and home is not None and home in survey.state.nodes
 

@@ -5,6 +5,7 @@ A new version may convert its data as soon as it starts. The old image then refu
 
 from collections.abc import Collection
 from dataclasses import replace
+from functools import partial
 from posixpath import normpath
 from typing import Final
 
@@ -12,7 +13,7 @@ from controlplane.state import diffs
 from controlplane.state.tables import Release, State
 from orb.colocation import joined_by
 from orb.combined_specs import beside, limited
-from orb.data_folders import database_mounts, is_database_folder
+from orb.data_folders import database_mounts, is_database_folder, main_paths, path_of_files
 from orb.ids import AppKey, ServiceKey
 from orb.images import full_name
 from orb.spec import AppSpec, ServiceSpec, TaskSpec, VolumeSpec
@@ -28,10 +29,17 @@ def upgraded_since(state: State, app: AppKey, then: AppSpec, now: AppSpec) -> li
         one.name
         for one in now.services
         if one.name in had and _is_other_version(had[one.name], one)
-        if (data := database_files(state, app, had[one.name]))
-        if data <= database_files(state, app, one)
-        if len(data) > replaced_volumes(had[one.name].task, one.task)
+        if _has_same_data(state, app, had[one.name], one)
     ]
+
+
+def _has_same_data(state: State, app: AppKey, old: ServiceSpec, new: ServiceSpec) -> bool:
+    """A folder for imports or backups may have changed."""
+    files = database_files(state, app, old)
+    main = main_paths(old.task, [target for target, *_ in files])
+    data = {one for one in files if one[0] in main}
+    replaced = main & replaced_volumes(old.task, new.task)
+    return data <= database_files(state, app, new) and len(data) > len(replaced)
 
 
 def upgraded_in(state: State, release: Release) -> tuple[str, ...]:
@@ -75,22 +83,22 @@ def _joins(task: TaskSpec) -> set[str]:
 
 
 def database_files(state: State, app: AppKey, spec: ServiceSpec) -> set[tuple[str, ...]]:
-    """Where it has the files of a database, also in unnamed volumes."""
+    """Where it has the files of a database, also in unnamed volumes; the mount point first."""
     container, service = spec.task.container, state.services.get(ServiceKey(*app, spec.name))
-    pgdata = container.environment.get("PGDATA", "")
+    mounts, at = database_mounts(spec.task), partial(path_of_files, spec.task)
     mounted = {one.target for one in container.mounts if one.source}
     unnamed = (one for one in (service.keeps if service else ()) if one not in mounted)
     return {
-        *((m.target, m.source, m.own_name, m.subpath, pgdata) for m in database_mounts(spec.task)),
-        *((one, pgdata) for one in unnamed if is_database_folder(spec.task, one)),
+        *((m.target, m.source, m.own_name, m.subpath, at(m.target)) for m in mounts),
+        *((one, at(one)) for one in unnamed if is_database_folder(spec.task, one)),
     }
 
 
-def replaced_volumes(old: TaskSpec, new: TaskSpec) -> int:
-    """How many volumes of the database are surely other ones now, although their keys stay."""
+def replaced_volumes(old: TaskSpec, new: TaskSpec) -> set[str]:
+    """The mount points at which the database surely has other volumes now, with the same keys."""
     gets = {one.target: one.volume for one in database_mounts(new)}
     unnamed = (one for one in database_mounts(old) if not one.own_name)
-    return sum(_is_other(one.volume, gets.get(one.target)) for one in unnamed)
+    return {one.target for one in unnamed if _is_other(one.volume, gets.get(one.target))}
 
 
 def _is_other(old: VolumeSpec | None, new: VolumeSpec | None) -> bool:

@@ -7,6 +7,7 @@ import pytest
 
 from controlplane.api.look import Filter
 from controlplane.api.nodes import nodes
+from orb.lifecycle import Availability
 from orb.spec import Mode, Mount, ServiceSpec, VolumeSpec
 from tests.api.looks import a_look
 from tests.api.test_data_at_zero import NAMED, after, db
@@ -46,6 +47,16 @@ def test_one_with_an_anonymous_volume(tmp_path: Path) -> None:
 def test_a_global_one() -> None:
     toy = after(replace(db(NAMED), mode=Mode.GLOBAL), nodes=3)
     assert named_after_loss(toy) == {"n1": ("shop.db",)}
+
+
+@pytest.mark.parametrize("mount", [NAMED, FILES])
+def test_a_global_one_that_a_drain_has_stopped(mount: Mount) -> None:
+    toy, _ = prepared()
+    toy.apply_app(replace(db(mount), mode=Mode.GLOBAL))
+    toy.run(60, step_ms=2_000)
+    toy.set_availability("n1", Availability.DRAINING)
+    toy.run(60, step_ms=2_000)
+    assert (toy.where("db/1"), named(toy)) == ([], {"n1": ("shop.db",)})
 
 
 def test_not_one_that_has_found_its_folder_on_another_node() -> None:

@@ -56,13 +56,42 @@ def test_it_runs_on_until_a_person_undoes_it(failure):
         with_container(NEW, mounts=(a_volume("other"),)),
         database("2", "other/redis:8"),
         database("crashes", "redis:8"),
-        with_container(NEW, environment={"V": "2", "PGDATA": "/new"}),
     ],
 )
 @pytest.mark.parametrize("needs", [(), (DB,)])
 def test_it_returns_unless_a_new_version_has_worked_on_its_data(db, needs):
     shop = Shop().apply(*OLD).apply(replace(BAD, depends_on=needs), db).play(["wait"])
     assert (shop.serving(), shop.toy.release()) == (RETURNED, (3, ReleaseStatus.DONE, ""))
+
+
+PG, MYSQL = "/var/lib/postgresql/data", "/var/lib/mysql"
+
+
+@pytest.mark.parametrize(
+    ("image", "before", "after", "end"),
+    [
+        ("postgres", ({PG: "a"}, ""), ({PG: "a"}, "/new"), RETURNED),
+        ("postgres", ({PG: "a"}, ""), ({PG: "a"}, f"{PG}/new"), RETURNED),
+        ("postgres", ({PG: "a"}, ""), ({PG: "a"}, f"{PG}/"), KEPT),
+        ("redis", ({"/data": "a"}, ""), ({"/data": "a"}, PG), KEPT),
+        ("mysql", ({MYSQL: "a", f"{MYSQL}-files": "b"}, ""), ({MYSQL: "a"}, ""), KEPT),
+        ("mysql", ({MYSQL: "a", "/data": "b"}, ""), ({MYSQL: "a", "/data": "c"}, ""), KEPT),
+        ("mysql", ({MYSQL: "a", "/data": "b"}, ""), ({MYSQL: "c", "/data": "b"}, ""), RETURNED),
+        ("bitnami/kafka", ({"/bitnami": "a"}, ""), ({"/bitnami": "a"}, ""), KEPT),
+        ("bitnami/wordpress", ({"/bitnami": "a"}, ""), ({"/bitnami": "a"}, ""), RETURNED),
+    ],
+)
+def test_only_the_place_of_its_files_decides_whether_it_has_the_same_data(
+    image, before, after, end
+):
+    def version(number, volumes, pgdata):
+        mounts = tuple(replace(a_volume(name), target=path) for path, name in volumes.items())
+        environment = {"V": number, "PGDATA": pgdata}
+        spec = database(number, f"{image}:{number}")
+        return with_container(spec, mounts=mounts, environment=environment)
+
+    shop = Shop().apply(OLD[0], version("1", *before)).apply(BAD, version("2", *after))
+    assert shop.play(["wait"]).serving() == end
 
 
 def test_it_returns_if_it_has_not_started():
