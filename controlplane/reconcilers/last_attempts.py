@@ -38,6 +38,15 @@ def saves_last_attempt(survey: Survey, place: Place) -> bool:
     return not all(_only_fails_its_check(state, one) for one in down_dependencies(state, service))
 
 
+def has_one_attempt_left(place: Place) -> bool:
+    """Whether a stand-in has failed, and the next failure would be the last. The replica may need a
+    database that is out with the same engine, so that attempt is kept for the engine's return."""
+    youngest = max(place.ended, key=lambda task: task.id, default=None)
+    if youngest is None or any(task.id > youngest.id for task in place.wanted):
+        return False
+    return 0 < place.service.spec.restart.attempts_max <= len(attempts(place.replica, place.ended))
+
+
 def _has_just_failed(survey: Survey, service: Service, task: Task) -> bool:
     """Whether the task has failed recently. With a single attempt, only a restart counts. That
     leaves the attempt if the end before it was no failure, as in a reboot."""

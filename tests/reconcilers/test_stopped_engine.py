@@ -95,14 +95,21 @@ def test_a_stand_in_that_starts_slowly_does_not_give_way_to_the_ended_task() -> 
     assert (toy.living(), len(toy.state.tasks)) == (["web/1@n2 r1 RUNNING"], 2)
 
 
-def test_stand_ins_that_fail_keep_to_the_restart_policy() -> None:
+@pytest.mark.parametrize("spec", [WEB, replace(INTERNAL, replicas=1)])
+def test_stand_ins_that_fail_leave_the_last_attempt_for_the_engine(spec: ServiceSpec) -> None:
     def fails_elsewhere(task: Task) -> Report:
         return Report(task=task.id, state=TaskState.RUNNING) if task.node == "n1" else failed(task)
 
-    toy = stop_engine(replace(WEB, restart=RestartPolicy(attempts_max=2)))
+    toy = stop_engine(replace(spec, restart=replace(spec.restart, attempts_max=2)))
     toy.behaviour = fails_elsewhere
     toy.run(120)
-    assert [task.node for task in toy.state.tasks.values()] == ["n1", "n2", "n2", "n2"]
+    assert [task.node for task in toy.state.tasks.values()] == ["n1", "n2", "n2"]
+    (first, *_) = toy.state.tasks
+    tell_of_engine(toy, "")
+    ended = Report(task=first, state=TaskState.STOPPED, exit_code=0, unseen=True, container_id="c")
+    toy.behaviour = lambda task: ended if task.id == first else None
+    toy.run(60)
+    assert [task.ready for task in toy.state.tasks.values() if task.wanted] == [True]
 
 
 def test_replicas_without_an_engine_are_not_said_to_keep_running() -> None:
