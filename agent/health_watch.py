@@ -98,6 +98,8 @@ class HealthWatch:
         parts = (health.answer if is_asked else "", self._prober.remark, remark)
         ready = (health.ready or not is_asked) and not is_away
         report, message = with_facts(self._record.report, seen), "; ".join(filter(None, parts))
+        if is_asked and report.ready and not health.asked:
+            message = message or report.message  # a new agent has not probed it yet
         report = replace(report, state=TaskState.RUNNING, ready=ready, message=message)
         self._record.publish(replace(report, unhealthy=is_asked and self._prober.is_given_up))
         self._unreached.note(self._record, self._ports.why_unreached)

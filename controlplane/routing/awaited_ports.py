@@ -13,7 +13,7 @@ from controlplane.routing.detours import sharing_network
 from controlplane.routing.entry_points import first_port
 from controlplane.routing.moved_entry_points import is_served
 from controlplane.routing.renumbered import spec_at
-from controlplane.state.former_revisions import has_been_good, in_last_done
+from controlplane.state.former_revisions import in_last_done
 from controlplane.state.tables import Service, State, Task
 from orb.ids import ReplicaKey, ServiceKey
 from orb.lifecycle import Desired
@@ -64,22 +64,29 @@ def _of_ingress(state: State, service: Service, task: Task) -> Awaited:
 
 
 def _of_replaced(state: State, service: Service, task: Task) -> Awaited:
-    """The first port, or else that of an ingress, if the task is of an untried version. A sidecar
-    may use that port on loopback, or serve it. The port is named also while no older task answers:
-    the agent goes on waiting if it has begun to."""
+    """The first port, or else that of an ingress, if the task follows another version. A sidecar
+    may use that port on loopback, or serve it. The port is named also if no wait is to begin: the
+    agent goes on with one that has begun."""
     others = (one for one in _near(state, service, task) if one.revision != task.revision)
     older = [one for one in others if one.ready or one.served_since]
-    if not older or task.revision != service.revision or any(sharing_network(state, service)):
+    if not older or any(sharing_network(state, service)):
         return NO_PORT
-    spec, rule = service.spec, awaited_rule(service.spec)
+    spec = spec_at(state, service, task.revision)
+    rule = awaited_rule(spec)
     port = first_port(spec) or (rule.port if rule else 0)
     if not port or spec.task.container.networking.mode not in {"", "bridge"}:
         return NO_PORT
-    if state.releases[service.key.owner][state.apps[service.key.owner].release].restores:
-        return NO_PORT
-    if has_been_good(state, service.key, spec):
-        return NO_PORT
-    return Awaited(port, any(_answers_at(state, one, port) for one in older))
+    answers = task.revision == service.revision and any(_answers_at(state, x, port) for x in older)
+    return Awaited(port, answers and _is_untried(state, service))
+
+
+def _is_untried(state: State, service: Service) -> bool:
+    """A version that returns may always have listened on loopback."""
+    app = state.apps[service.key.owner]
+    if state.releases[app.key][app.release].restores:
+        return False
+    good = in_last_done(state, service)
+    return good is None or not good.task.runs_as(service.spec.task)
 
 
 def _answers_at(state: State, task: Task, port: int) -> bool:

@@ -584,6 +584,26 @@ def test_a_new_agent_takes_over_without_touching_anything() -> None:
     run(main())
 
 
+def test_a_new_agent_keeps_saying_that_a_port_is_closed_until_it_has_asked() -> None:
+    class Closed(FakeRuntime):
+        async def probe(self, _task, test, _timeout_ms):
+            return (False, "port 80 is closed") if test[0] == "TCP" else (True, "")
+
+    async def main() -> None:
+        first = Bench(Closed(LoopClock()))
+        task = an_assignment(1, healthcheck=CHECK, ports=(Port(target=80),))
+        async with first.working() as worker:
+            worker.take([task])
+            await asyncio.sleep(60)
+        second = Bench(first.runtime, first.store)
+        async with second.working() as worker:
+            worker.take([task])
+            await asyncio.sleep(60)
+        assert {one.message for one in second.reporter.history[1]} == {"port 80 is closed"}
+
+    run(main())
+
+
 def test_a_new_agent_reports_the_present_ports_of_running_tasks() -> None:
     """They change with the address of the machine."""
     port = BoundPort(container=80, host=32_768, address="192.0.2.2")

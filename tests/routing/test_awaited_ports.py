@@ -54,7 +54,7 @@ def test_no_task_waits_that_has_been_ready() -> None:
     assert awaited(releasing(OLD, replace(NEW, served_since=NEW.since))) == (0, False)
 
 
-@pytest.mark.parametrize(("first", "expected"), [(81, (81, True)), (22, (0, False))])
+@pytest.mark.parametrize(("first", "expected"), [(81, (81, True)), (22, (22, False))])
 def test_a_declared_port_is_awaited_only_if_it_has_decided_before(first, expected) -> None:
     before = spec("web", Port(target=first), Port(target=81), host=replace(HOST, port=81))
     after = spec("web", Port(target=22), Port(target=81), host=replace(HOST, port=81))
@@ -119,12 +119,18 @@ def test_a_checked_version_learns_whether_an_older_one_answers(before, after, ol
     assert awaited(updating(checked(*before), checked(*after, test="new"), old)) == expected
 
 
-def test_a_rollback_and_a_version_that_was_good_wait_for_no_port() -> None:
-    assert awaited(updating(checked(81), checked(81))) == (0, False)
+def test_a_rollback_and_the_last_good_version_begin_no_wait() -> None:
+    assert awaited(updating(checked(81), checked(81))) == (81, False)
     state = updating(checked(81), checked(81, test="new"))
     releases = state.releases[WEB.owner]
     releases[2] = replace(releases[2], restores=1)
-    assert awaited(state) == (0, False)
+    assert awaited(state) == (81, False)
+
+
+def test_a_wait_goes_on_when_a_repair_has_replaced_the_version() -> None:
+    state = updating(checked(81), checked(81, test="new"))
+    state.services[WEB] = replace(state.services[WEB], spec=checked(81, test="repair"), revision=3)
+    assert awaited(state) == (81, False)
 
 
 def starting(count: int) -> list[Task]:
