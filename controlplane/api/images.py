@@ -232,6 +232,8 @@ class _Push:
                 raise self._no_receiver([node for node in asked if node not in answers])
             await self._from_person(parts, others[0], requests)
             holders.append(others.pop(0))
+        zones = {name: node.zone for name, node in self._state.nodes.items()}
+        others.sort(key=lambda name: zones.get(name) == zones.get(holders[0]))
         for node in others[: max(0, SEEDS - len(holders))]:
             if await self._from_node(holders[0], node):
                 holders.append(node)

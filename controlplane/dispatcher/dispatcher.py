@@ -25,6 +25,7 @@ from controlplane.dispatcher.node_addresses import NodeAddresses
 from controlplane.dispatcher.outside_mesh import FIRST_RELEASE, WITHOUT_PROXY, is_without_proxy
 from controlplane.dispatcher.relays import Relays
 from controlplane.dispatcher.replaced_machines import ended_tasks, lost_volumes, paths_in_doubt
+from controlplane.dispatcher.second_copies import SecondCopies
 from controlplane.dispatcher.sessions import Session, Sessions
 from controlplane.dispatcher.traffic import Traffic
 from controlplane.dispatcher.unhealthy import Unhealthy
@@ -106,6 +107,7 @@ class Dispatcher:
             "collector": self._collector.run,
             "images": self.images.run,
             "image-needs": self.images.needs.run,
+            "second-copies": SecondCopies(self.state, self.images, self._clock).run,
         }
         try:
             async with asyncio.TaskGroup() as group:

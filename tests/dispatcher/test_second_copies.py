@@ -1,0 +1,76 @@
+"""A built image stays on two nodes. Agents and server are real; the engines are made up."""
+
+from dataclasses import replace
+
+import pytest
+
+from controlplane.dispatcher.second_copies import SecondCopies
+from orb.clock import SystemClock
+from orb.spec import Placement, VolumeSpec
+from orb.v1 import control_pb2 as pb
+from tests.agent.fake_images import FakeImages
+from tests.dispatcher.test_images import ARCHIVE, PIN, apply, push, ready, the_app, told
+from tests.factories import a_volume
+from tests.serving import until
+
+
+def holders(machines):
+    return [name for name, one in machines.items() if PIN in one.images.archives]
+
+
+async def restore(served):
+    await SecondCopies(served.state, served.server._dispatcher.images, SystemClock()).restore()
+
+
+async def set_zones(served, **zones):
+    await until(lambda: len(served.server._dispatcher.images.nodes()) == 3)
+    for node, zone in zones.items():
+        await served.control().SetLabels(pb.SetLabelsRequest(node=node, labels={"zone": zone}))
+
+
+def app_on(constraint, *mounts):
+    app = the_app()
+    (web,) = app.services
+    container = replace(web.task.container, mounts=mounts)
+    task = replace(web.task, container=container, placement=Placement(constraints=(constraint,)))
+    volumes = tuple(VolumeSpec(name=one.source) for one in mounts)
+    return replace(app, services=(replace(web, task=task),), volumes=volumes)
+
+
+@pytest.mark.parametrize(
+    ("app", "expected"),
+    [
+        (the_app(), ["n1", "n3"]),
+        (app_on("node.name!=n3"), ["n1", "n2"]),
+        (app_on("node.name==n1"), ["n1"]),
+        (app_on("node.name!=n3", a_volume()), ["n1"]),
+    ],
+    ids=["another zone", "a node that suits", "no other node suits", "it cannot move"],
+)
+def test_a_last_copy_gets_a_second_one(tmp_path, app, expected):
+    async def story(served, machines):
+        await set_zones(served, n1="a", n2="a", n3="b")
+        await apply(served, app)
+        await until(lambda: ready(served, 1))
+        for _ in range(2):
+            await restore(served)
+        return holders(machines)
+
+    engines = {"n1": FakeImages(app=ARCHIVE), "n2": FakeImages(), "n3": FakeImages()}
+    assert told(tmp_path, story, **engines) == expected
+
+
+def test_a_push_uses_two_zones_and_a_pruned_copy_returns(tmp_path):
+    async def story(served, machines):
+        await set_zones(served, n1="a", n2="a", n3="b")
+        await push(served)
+        await apply(served, the_app(replicas=0))
+        await restore(served)
+        before = holders(machines)
+        machines["n3"].images.archives.clear()
+        machines["n3"].images.names.clear()
+        await restore(served)
+        return before, holders(machines)
+
+    engines = {name: FakeImages() for name in ("n1", "n2", "n3")}
+    assert told(tmp_path, story, **engines) == (["n1", "n3"], ["n1", "n3"])
