@@ -18,8 +18,10 @@ from controlplane.scheduler.spread import Spread, Where, spread_over
 from controlplane.state.records import Cause
 from controlplane.state.tables import Service, State, Task
 from controlplane.state.view import Gain
+from orb.host_paths import is_everywhere
 from orb.ids import Millis, ReplicaKey, ServiceKey, TaskId
 from orb.spec import MountKind
+from orb.trust import CLOCK_FILES
 
 TASKS_PER_PASS: Final = 500
 """The approximate number of tasks examined in a pass; with more, services take turns."""
@@ -54,7 +56,8 @@ def _may_move(state: State, service: Service) -> bool:
     spec, ties = service.spec, state.ties.get(service.key.owner, ())
     if spec.is_global or service.stops_first or service.key.service in ties:
         return False
-    return all(mount.kind is not MountKind.BIND for mount in spec.task.container.mounts)
+    binds = (one for one in spec.task.container.mounts if one.kind is MountKind.BIND)
+    return all(one.source in CLOCK_FILES and is_everywhere(one.source) for one in binds)
 
 
 def _of_service(room: Room, service: Service) -> Iterator[tuple[TaskId, Gain]]:

@@ -138,6 +138,14 @@ def test_what_cannot_run_twice_or_anywhere_is_not_looked_at() -> None:
         assert gains(*three_nodes(), a_service(spec=spec), *web_on("n1", "n2", "n1")) == {}
 
 
+def test_a_bind_of_the_time_zone_does_not_keep_replicas_together() -> None:
+    clock = Mount(kind=MountKind.BIND, source="/etc/localtime", target="/etc/localtime")
+    web = a_service(spec=a_service_spec(mounts=(clock,)))
+    assert gains(*three_nodes(), web, *web_on("n1", "n2", "n1")) == {
+        3: ("n3", "n3 has none of web, n1 has 2")
+    }
+
+
 def test_who_must_be_with_others_is_not_looked_at() -> None:
     side = a_service("side", spec=joining())
     sides = [a_task(10 + n, f"side/{n}", node=on) for n, on in enumerate(("n1", "n2", "n1"), 1)]
