@@ -4,6 +4,7 @@ After a reboot all services start at once. One that exits without its database w
 attempts within seconds, and stay down once the database has replayed its log.
 """
 
+from operator import attrgetter
 from typing import Final
 
 from controlplane.reconcilers.replica_tasks import Place
@@ -38,13 +39,17 @@ def saves_last_attempt(survey: Survey, place: Place) -> bool:
     return not all(_only_fails_its_check(state, one) for one in down_dependencies(state, service))
 
 
-def has_one_attempt_left(place: Place) -> bool:
-    """Whether a stand-in has failed, and the next failure would be the last. The replica may need a
-    database that is out with the same engine, so that attempt is kept for the engine's return."""
-    youngest = max(place.ended, key=lambda task: task.id, default=None)
-    if youngest is None or any(task.id > youngest.id for task in place.wanted):
+def waits_for_engine(state: State, place: Place, out: Task) -> bool:
+    """Whether the last attempt is kept until the engine of the task that is *out* returns. Its
+    stand-ins have failed, perhaps for want of a database that is out with the same engine."""
+    policy = place.service.spec.restart
+    youngest = max(place.ended, key=attrgetter("id"), default=out)
+    if policy.window_ms or youngest.id <= out.id or not ended_by_itself(youngest):
         return False
-    return 0 < place.service.spec.restart.attempts_max <= len(attempts(place.replica, place.ended))
+    if not 0 < policy.attempts_max <= len(attempts(place.replica, place.ended)):
+        return False
+    others = state.tasks_at(out.node) if out.node else ()
+    return any(x.wanted and not x.ready and x.replica.owner != out.replica.owner for x in others)
 
 
 def _has_just_failed(survey: Survey, service: Service, task: Task) -> bool:

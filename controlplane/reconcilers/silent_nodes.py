@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterator
 from typing import Final
 
 from controlplane.reconcilers.dependencies import starts_no_tasks
-from controlplane.reconcilers.last_attempts import has_one_attempt_left, saves_last_attempt
+from controlplane.reconcilers.last_attempts import saves_last_attempt, waits_for_engine
 from controlplane.reconcilers.replica_tasks import (
     Place,
     creation,
@@ -284,7 +284,7 @@ def _out_with_engine(survey: Survey, place: Place) -> Iterator[NodeName]:
         if node is None or not node.facts.trouble or node.name in survey.silent:
             continue
         is_out = task.served_since is not None and not task.ready and not is_over(place, survey.now)
-        if not is_out or _awaits_stop(survey, place) or has_one_attempt_left(place):
+        if not is_out or _awaits_stop(survey, place) or waits_for_engine(survey.state, place, task):
             continue
         if survey.has_other_node(place.service, ()):
             yield node.name

@@ -95,21 +95,43 @@ def test_a_stand_in_that_starts_slowly_does_not_give_way_to_the_ended_task() -> 
     assert (toy.living(), len(toy.state.tasks)) == (["web/1@n2 r1 RUNNING"], 2)
 
 
-@pytest.mark.parametrize("spec", [WEB, replace(INTERNAL, replicas=1)])
-def test_stand_ins_that_fail_leave_the_last_attempt_for_the_engine(spec: ServiceSpec) -> None:
-    def fails_elsewhere(task: Task) -> Report:
-        return Report(task=task.id, state=TaskState.RUNNING) if task.node == "n1" else failed(task)
+def fails_elsewhere(task: Task) -> Report:
+    return Report(task=task.id, state=TaskState.RUNNING) if task.node == "n1" else failed(task)
 
-    toy = stop_engine(replace(spec, restart=replace(spec.restart, attempts_max=2)))
+
+def test_stand_ins_that_fail_keep_to_the_restart_policy() -> None:
+    toy = stop_engine(replace(WEB, restart=RestartPolicy(attempts_max=2)))
     toy.behaviour = fails_elsewhere
     toy.run(120)
-    assert [task.node for task in toy.state.tasks.values()] == ["n1", "n2", "n2"]
-    (first, *_) = toy.state.tasks
+    assert [task.node for task in toy.state.tasks.values()] == ["n1", "n2", "n2", "n2"]
+
+
+def beside_database(spec: ServiceSpec, **policy: int) -> Toy:
+    """Both are out with the engine of n1, and stand-ins have failed on n2 for 30 s."""
+    db = a_service_spec("db", replicas=1, mounts=(a_volume(),))
+    toy = stop_engine(replace(spec, restart=replace(spec.restart, **policy)), db, nodes=1)
+    toy.do(RegisterNode(facts=some_facts("n2")))
+    toy.behaviour = fails_elsewhere
+    toy.run(30, 1_000)
+    return toy
+
+
+@pytest.mark.parametrize("spec", [WEB, replace(INTERNAL, replicas=1)])
+def test_the_last_attempt_is_left_for_a_database_that_is_out_too(spec: ServiceSpec) -> None:
+    toy = beside_database(spec, attempts_max=2)
+    out = {task.id for task in toy.state.tasks_at(NodeName("n1"))}
     tell_of_engine(toy, "")
-    ended = Report(task=first, state=TaskState.STOPPED, exit_code=0, unseen=True, container_id="c")
-    toy.behaviour = lambda task: ended if task.id == first else None
+    end = {"state": TaskState.STOPPED, "exit_code": 0, "unseen": True, "container_id": "c"}
+    toy.behaviour = lambda task: Report(task=task.id, **end) if task.id in out else None
     toy.run(60)
-    assert [task.ready for task in toy.state.tasks.values() if task.wanted] == [True]
+    assert [task.ready for task in toy.state.tasks.values() if task.wanted] == [True, True]
+
+
+def test_attempts_that_a_window_gives_back_are_made_without_the_engine() -> None:
+    toy = beside_database(WEB, attempts_max=3, window_ms=120_000, delay_ms=10_000)
+    toy.behaviour = lambda task: fails_elsewhere(task) if task.node == "n1" else None
+    toy.run(300, 10_000)
+    assert toy.where("web/1") == ["n2"]
 
 
 def test_replicas_without_an_engine_are_not_said_to_keep_running() -> None:
