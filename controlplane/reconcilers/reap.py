@@ -128,9 +128,17 @@ def _is_remembered(survey: Survey, place: Place) -> bool:
     ):
         return True
     is_of_use = place.service.is_stateful or (
-        spec.is_global and (runs_database(spec.task) or _records_completed_work(survey, place))
+        spec.is_global and (_has_database(survey, place) or _records_completed_work(survey, place))
     )
     return is_of_use and home is not None and home in survey.state.nodes
+
+
+def _has_database(survey: Survey, place: Place) -> bool:
+    """Whether a global replica has one in a bound folder of a node to which it may return."""
+    service, home = place.service, place.replica.home
+    return (
+        runs_database(service.spec.task) and home is not None and survey.belongs_on(service, home)
+    )
 
 
 def _sleeps(survey: Survey, place: Place) -> bool:

@@ -13,7 +13,13 @@ from controlplane.state import diffs
 from controlplane.state.tables import Release, State
 from orb.colocation import joined_by
 from orb.combined_specs import beside, limited
-from orb.data_folders import database_mounts, is_database_folder, main_paths, path_of_files
+from orb.data_folders import (
+    database_mounts,
+    is_beside_data,
+    is_database_folder,
+    main_paths,
+    path_of_files,
+)
 from orb.ids import AppKey, ServiceKey
 from orb.images import full_name
 from orb.spec import AppSpec, ServiceSpec, TaskSpec, VolumeSpec
@@ -34,9 +40,11 @@ def upgraded_since(state: State, app: AppKey, then: AppSpec, now: AppSpec) -> li
 
 
 def _has_same_data(state: State, app: AppKey, old: ServiceSpec, new: ServiceSpec) -> bool:
-    """A folder for imports or backups may have changed."""
-    files = database_files(state, app, old)
-    main = main_paths(old.task, [target for target, *_ in files])
+    """A folder for imports or backups may have changed. The volume of the image may be unused if
+    the manifest has another one."""
+    files, mounts = database_files(state, app, old), database_mounts(old.task)
+    declared = [one.target for one in mounts if not is_beside_data(old.task, one.target)]
+    main = main_paths(old.task, declared or [target for target, *_ in files])
     data = {one for one in files if one[0] in main}
     replaced = main & replaced_volumes(old.task, new.task)
     return data <= database_files(state, app, new) and len(data) > len(replaced)

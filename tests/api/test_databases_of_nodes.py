@@ -8,7 +8,7 @@ import pytest
 from controlplane.api.look import Filter
 from controlplane.api.nodes import nodes
 from orb.lifecycle import Availability
-from orb.spec import Mode, Mount, ServiceSpec, VolumeSpec
+from orb.spec import Mode, Mount, Placement, ServiceSpec, VolumeSpec
 from tests.api.looks import a_look
 from tests.api.test_data_at_zero import NAMED, after, db
 from tests.factories import a_service_spec
@@ -57,6 +57,17 @@ def test_a_global_one_that_a_drain_has_stopped(mount: Mount) -> None:
     toy.set_availability("n1", Availability.DRAINING)
     toy.run(60, step_ms=2_000)
     assert (toy.where("db/1"), named(toy)) == ([], {"n1": ("shop.db",)})
+
+
+def test_a_global_one_that_has_moved_does_not_return_when_it_becomes_replicated() -> None:
+    toy, spec = prepared(is_shared=True)[0], db(FILES)
+    for node in ("n1", "n2"):
+        task = replace(spec.task, placement=Placement(constraints=(f"node.name=={node}",)))
+        toy.apply_app(replace(spec, mode=Mode.GLOBAL, task=task))
+        toy.run(60, step_ms=2_000)
+    toy.apply_app(spec)
+    toy.run(60, step_ms=2_000)
+    assert toy.where("db/1") == ["n2"]
 
 
 def test_not_one_that_has_found_its_folder_on_another_node() -> None:

@@ -5,10 +5,11 @@ from dataclasses import replace
 import pytest
 
 from controlplane.state.commands import RegisterNode, ReportTasks, RestartServices, UndoRelease
+from controlplane.state.upgraded_databases import upgraded_since
 from orb.lifecycle import ReleaseStatus, TaskState
 from orb.spec import Dependency, FailureAction, Mode, Port
 from orb.work import Report
-from tests.factories import a_volume
+from tests.factories import a_service, a_state_with, a_volume, an_app_spec
 from tests.reconcilers.rejoin_histories import SHOP
 from tests.reconcilers.settling import failed
 from tests.reconcilers.test_renamed_nodes import silence
@@ -64,7 +65,7 @@ def test_it_returns_unless_a_new_version_has_worked_on_its_data(db, needs):
     assert (shop.serving(), shop.toy.release()) == (RETURNED, (3, ReleaseStatus.DONE, ""))
 
 
-PG, MYSQL = "/var/lib/postgresql/data", "/var/lib/mysql"
+PG, MYSQL, COUCH = "/var/lib/postgresql/data", "/var/lib/mysql", "/opt/couchdb/data"
 
 
 @pytest.mark.parametrize(
@@ -77,6 +78,8 @@ PG, MYSQL = "/var/lib/postgresql/data", "/var/lib/mysql"
         ("mysql", ({MYSQL: "a", f"{MYSQL}-files": "b"}, ""), ({MYSQL: "a"}, ""), KEPT),
         ("mysql", ({MYSQL: "a", "/data": "b"}, ""), ({MYSQL: "a", "/data": "c"}, ""), KEPT),
         ("mysql", ({MYSQL: "a", "/data": "b"}, ""), ({MYSQL: "c", "/data": "b"}, ""), RETURNED),
+        ("couchdb", ({COUCH: "a", "/data": "b"}, ""), ({COUCH: "c", "/data": "b"}, ""), RETURNED),
+        ("couchdb", ({COUCH: "a", "/data": "b"}, ""), ({COUCH: "a"}, ""), KEPT),
         ("bitnami/kafka", ({"/bitnami": "a"}, ""), ({"/bitnami": "a"}, ""), KEPT),
         ("bitnami/wordpress", ({"/bitnami": "a"}, ""), ({"/bitnami": "a"}, ""), RETURNED),
     ],
@@ -92,6 +95,16 @@ def test_only_the_place_of_its_files_decides_whether_it_has_the_same_data(
 
     shop = Shop().apply(OLD[0], version("1", *before)).apply(BAD, version("2", *after))
     assert shop.play(["wait"]).serving() == end
+
+
+@pytest.mark.parametrize(("volume", "upgraded"), [("a", ["db"]), ("b", [])])
+def test_an_unused_volume_of_the_image_does_not_stand_for_its_data(volume, upgraded):
+    old, new = (
+        with_container(database("1", image), mounts=(replace(a_volume(name), target="/data"),))
+        for image, name in (("mysql:8", "a"), ("mysql:9", volume))
+    )
+    state = a_state_with(replace(a_service("db", spec=new), keeps=(MYSQL,)))
+    assert upgraded_since(state, SHOP, an_app_spec(old), an_app_spec(new)) == upgraded
 
 
 def test_it_returns_if_it_has_not_started():
