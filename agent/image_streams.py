@@ -9,7 +9,7 @@ from typing import Final
 from agent.images import Images
 from agent.link import Exchange, LinkBroken
 from agent.partials import Partials
-from agent.receiving import Receiving
+from agent.receiving import ENGINE_COPIES, OPTIONAL_ROOM_LEFT_BYTES, Receiving
 from agent.runtime.base import ImageStore, RuntimeFailure
 from orb.clock import Clock
 from orb.concurrency import one_at_a_time, run_until_first_ends
@@ -32,16 +32,21 @@ async def send_image(
     """Send an image of this machine, from the offset that the receiver asks for. Raises
     LinkBroken."""
     try:
-        await _send(store, exchange, wanted.pin, folder)
+        await _send(store, exchange, wanted, folder)
     except (RuntimeFailure, OSError) as failure:
         await exchange.send(types_pb2.ImagePart(error=str(failure)[:ERROR_CHARACTERS_MAX]))
     await exchange.finish()
     await exchange.receive()
 
 
-async def _send(store: ImageStore | None, exchange: SourceExchange, pin: str, folder: Path) -> None:
+async def _send(
+    store: ImageStore | None, exchange: SourceExchange, wanted: pb.StartSendImage, folder: Path
+) -> None:
+    pin = wanted.pin
     if store is None or not await store.is_there(pin, ""):
         raise RuntimeFailure("the image is no longer here")
+    if wanted.is_optional:
+        await _check_room(store, pin, Partials(folder))
     about = types_pb2.ImageAbout(layers=await store.layers(pin))
     await exchange.send(types_pb2.ImagePart(about=about))
     word = await exchange.receive()
@@ -53,6 +58,15 @@ async def _send(store: ImageStore | None, exchange: SourceExchange, pin: str, fo
     async with aclosing(parts):
         async for part in parts:
             await exchange.send(part)
+
+
+async def _check_room(store: ImageStore, pin: str, partials: Partials) -> None:
+    """The engine writes the whole archive to its disk first, and the agent may write a shorter one.
+    Raises RuntimeFailure."""
+    root, _ = await store.folders()
+    needed = ENGINE_COPIES * await store.size(pin) + OPTIONAL_ROOM_LEFT_BYTES
+    if any(0 <= partials.free_bytes(folder) < needed for folder in (root, "")):
+        raise RuntimeFailure(f"its sender needs {needed >> 20} MiB of free space for the archive")
 
 
 async def receive_image(

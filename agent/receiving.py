@@ -17,6 +17,8 @@ from orb.v1 import types_pb2
 
 ROOM_LEFT_BYTES: Final = 256 * 1024 * 1024
 """The free space that must remain on every disk that an image uses."""
+OPTIONAL_ROOM_LEFT_BYTES: Final = 2 * 1024**3
+"""The same for a copy that nothing waits for. Databases may need that room."""
 ENGINE_COPIES: Final = 2
 """An engine unpacks an archive before it stores the layers, so it needs this many times its
 size."""
@@ -65,7 +67,7 @@ class Receiving:
         self.over = asyncio.Event()
         """Set once the image is loaded or has failed."""
         self._image = wanted.image
-        self._is_early = wanted.is_early
+        self._is_early, self._is_optional = wanted.is_early, wanted.is_optional
         self._source = ""
         self._store = store
         self._partials = partials
@@ -118,8 +120,8 @@ class Receiving:
             loaded = await self._store.load(archive)
         if not await self._store.is_there(self.pin, ""):
             await self._name_other(partial, loaded)
-        if self.registry_pin:
-            await self._store.tag(self.pin, received_name(self.registry_pin))
+        if self.registry_pin or self._is_optional:  # a prune removes images without a tag
+            await self._store.tag(self.pin, received_name(self.wanted_as))
         if is_identity(self.wanted_as) and self.name:
             await self._store.tag(self.pin, self.name)
             await self._store.reserve(self.pin, self.name)
@@ -200,7 +202,7 @@ class Receiving:
             await self._refuse(OUTDATED)
         self._size, self._resumed = head.size_bytes, head.offset
         if why := await self._missing_room(head.size_bytes - partial.written, head.size_bytes):
-            self.lacks_room = True
+            self.lacks_room = not self._is_optional
             await self._refuse(why)
 
     async def _refuse(self, why: str) -> None:
@@ -258,10 +260,11 @@ class Receiving:
         root, _ = await self._store.folders()
         for_engine = ENGINE_COPIES * whole
         shared = self._partials.are_on_the_disk_of(root)
+        left = OPTIONAL_ROOM_LEFT_BYTES if self._is_optional else ROOM_LEFT_BYTES
         for folder, more in (("", missing + (for_engine if shared else 0)), (root, for_engine)):
-            free, needed = self._partials.free_bytes(folder), more + ROOM_LEFT_BYTES
+            free, needed = self._partials.free_bytes(folder), more + left
             if 0 <= free < needed:
-                self.engine_needs = needed if folder or shared else None
+                self.engine_needs = needed if (folder or shared) and not self._is_optional else None
                 return (
                     f"the image {self._image} needs {needed >> 20} MiB of free space on the disk of"
                     f" {folder or 'the agent'}, which has {free >> 20} MiB"

@@ -36,16 +36,19 @@ async def transfer(
     Unavailable if the receiver fails."""
     source, sink = ends
     setattr(start, "from", source)
-    async with relays.sink(sink, start) as into, _source(relays, source, start.pin) as out:
+    sending = pb.StartSendImage(pin=start.pin, is_optional=start.is_optional)
+    async with relays.sink(sink, start) as into, _source(relays, source, sending) as out:
         await run_until_first_ends(_parts(out, into), _words(into, out, told))
 
 
 @asynccontextmanager
-async def _source(relays: Relays, node: NodeName, pin: str) -> AsyncIterator[SourceRelay]:
+async def _source(
+    relays: Relays, node: NodeName, start: pb.StartSendImage
+) -> AsyncIterator[SourceRelay]:
     """A relay from the sender. Raises SourceFailed if it does not open."""
     is_open = False
     try:
-        async with relays.source(node, pb.StartSendImage(pin=pin)) as out:
+        async with relays.source(node, start) as out:
             is_open = True
             yield out
     except Unavailable as error:

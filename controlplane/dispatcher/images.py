@@ -253,11 +253,12 @@ class Images:
         """Copy the image from the first node to the second. Raises SourceFailed or Unavailable."""
         await self._copy(pin, pb.StartReceiveImage(image=image), ends, told)
 
-    async def bring_early(self, pin: str, image: str, ends: tuple[NodeName, NodeName]) -> None:
+    async def bring_early(
+        self, pin: str, image: str, ends: tuple[NodeName, NodeName], *, is_optional: bool = False
+    ) -> None:
         """Like `bring`, but the image takes its name only when a task needs it."""
-        await self._copy(
-            pin, pb.StartReceiveImage(image=image, is_early=True), ends, lambda _: None
-        )
+        start = pb.StartReceiveImage(image=image, is_early=True, is_optional=is_optional)
+        await self._copy(pin, start, ends, lambda _: None)
 
     async def _copy(
         self, pin: str, start: pb.StartReceiveImage, ends: tuple[NodeName, NodeName], told: Told

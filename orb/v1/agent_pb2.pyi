@@ -400,27 +400,31 @@ class UnneededImages(_message.Message):
     def __init__(self, pins: _Optional[_Iterable[str]] = ..., spare: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class StartSendImage(_message.Message):
-    __slots__ = ("stream", "pin")
+    __slots__ = ("stream", "pin", "is_optional")
     STREAM_FIELD_NUMBER: _ClassVar[int]
     PIN_FIELD_NUMBER: _ClassVar[int]
+    IS_OPTIONAL_FIELD_NUMBER: _ClassVar[int]
     stream: int
     pin: str
-    def __init__(self, stream: _Optional[int] = ..., pin: _Optional[str] = ...) -> None: ...
+    is_optional: bool
+    def __init__(self, stream: _Optional[int] = ..., pin: _Optional[str] = ..., is_optional: _Optional[bool] = ...) -> None: ...
 
 class StartReceiveImage(_message.Message):
-    __slots__ = ("stream", "pin", "image", "registry_pin", "is_early")
+    __slots__ = ("stream", "pin", "image", "registry_pin", "is_early", "is_optional")
     STREAM_FIELD_NUMBER: _ClassVar[int]
     PIN_FIELD_NUMBER: _ClassVar[int]
     IMAGE_FIELD_NUMBER: _ClassVar[int]
     FROM_FIELD_NUMBER: _ClassVar[int]
     REGISTRY_PIN_FIELD_NUMBER: _ClassVar[int]
     IS_EARLY_FIELD_NUMBER: _ClassVar[int]
+    IS_OPTIONAL_FIELD_NUMBER: _ClassVar[int]
     stream: int
     pin: str
     image: str
     registry_pin: str
     is_early: bool
-    def __init__(self, stream: _Optional[int] = ..., pin: _Optional[str] = ..., image: _Optional[str] = ..., registry_pin: _Optional[str] = ..., is_early: _Optional[bool] = ..., **kwargs) -> None: ...
+    is_optional: bool
+    def __init__(self, stream: _Optional[int] = ..., pin: _Optional[str] = ..., image: _Optional[str] = ..., registry_pin: _Optional[str] = ..., is_early: _Optional[bool] = ..., is_optional: _Optional[bool] = ..., **kwargs) -> None: ...
 
 class AskImage(_message.Message):
     __slots__ = ("question", "image", "pin", "platform", "registry", "login", "fetch")

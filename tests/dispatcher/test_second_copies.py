@@ -4,14 +4,21 @@ from dataclasses import replace
 
 import pytest
 
+from agent.partials import Partials
 from controlplane.dispatcher.second_copies import SecondCopies
 from orb.clock import SystemClock
+from orb.images import received_name
 from orb.spec import Placement, VolumeSpec
 from orb.v1 import control_pb2 as pb
 from tests.agent.fake_images import FakeImages
 from tests.dispatcher.test_images import ARCHIVE, PIN, apply, push, ready, the_app, told
 from tests.factories import a_volume
 from tests.serving import until
+
+
+@pytest.fixture(autouse=True)
+def _plenty_of_room(monkeypatch):
+    nearly_full(monkeypatch)
 
 
 def holders(machines):
@@ -74,3 +81,60 @@ def test_a_push_uses_two_zones_and_a_pruned_copy_returns(tmp_path):
 
     engines = {name: FakeImages() for name in ("n1", "n2", "n3")}
     assert told(tmp_path, story, **engines) == (["n1", "n3"], ["n1", "n3"])
+
+
+def nearly_full(monkeypatch, *folders):
+    """The disks of these engines have room for the image, but not much more."""
+    monkeypatch.setattr(
+        Partials, "free_bytes", lambda _, folder="": 1 << (30 if folder in folders else 40)
+    )
+
+
+def on_own_disks(**named):
+    engines = {"n1": FakeImages(**named), "n2": FakeImages(), "n3": FakeImages()}
+    for name, engine in engines.items():
+        engine.folder = f"/{name}"
+    return engines
+
+
+@pytest.mark.parametrize(
+    ("full", "expected", "saves"),
+    [("/n1", ["n1"], 0), ("/n3", ["n1", "n2"], 2)],
+    ids=["sender", "first receiver"],
+)
+def test_a_copy_spares_a_disk_with_little_room(tmp_path, monkeypatch, full, expected, saves):
+    async def story(served, machines):
+        await set_zones(served, n1="a", n2="a", n3="b")
+        await apply(served, the_app(replicas=0))
+        await restore(served)
+        return holders(machines)
+
+    nearly_full(monkeypatch, full)
+    engines = on_own_disks(app=ARCHIVE)
+    assert told(tmp_path, story, **engines) == expected
+    assert engines["n1"].saves <= saves
+    assert engines["n2"].names == ({received_name(PIN): PIN} if "n2" in expected else {})
+
+
+def test_a_push_turns_to_its_own_zone_if_the_other_one_has_no_room(tmp_path, monkeypatch):
+    async def story(served, _):
+        await set_zones(served, n1="a", n2="a", n3="b")
+        return (await push(served))[0]
+
+    monkeypatch.setattr(Partials, "free_bytes", lambda _, folder="": (folder != "/n3") << 40)
+    assert told(tmp_path, story, **on_own_disks()) == ["n1", "n2"]
+
+
+def test_a_copy_that_keeps_failing_is_tried_ever_less_often(tmp_path):
+    async def story(served, machines):
+        await set_zones(served)
+        await apply(served, the_app(replicas=0))
+        copies = SecondCopies(served.state, served.server._dispatcher.images, SystemClock())
+        sender, saves = machines["n1"].images, []
+        for _ in range(7):
+            sender.breaks_after = 0
+            await copies.restore()
+            saves.append(sender.saves)
+        return saves
+
+    assert told(tmp_path, story, **on_own_disks(app=ARCHIVE)) == [1, 1, 2, 2, 2, 2, 3]
