@@ -13,13 +13,15 @@ from orb.volumes import DATABASE, binds_data, is_for_database, keeps_data
 
 _OF_PACKAGES: Final = ("/bitnami/", "/usr/share/", "/var/lib/", "/var/opt/")
 """Where images have the files of a database in a folder with its name."""
+_BELOW_OPT: Final = re.compile("/opt/.+/data")
+"""The same for CouchDB. `/opt/redis` may be a folder for settings."""
 _ONLY_FOR_DATA: Final = frozenset({"/bitnami", "/data/db"})
 """Where other images have them. `/data` may also be a folder for imports."""
 _OF_ONE_TASK: Final = re.compile(r"\.Task\.(ID|Name)\b")
 _OF_POSTGRES: Final = re.compile(r"/var/lib/(postgresql|pgsql)(/\d+(/\w+)?)?(/data)?|.*/pgdata")
 """Where packages and images of PostgreSQL have its files."""
 _BESIDE_DATA: Final = re.compile(
-    r".*[-_/](files|backups?|dumps?|imports?|exports?|snapshots?|plugins|certs)"
+    r".*[-_/](files|backups?|dumps?|imports?|exports?|snapshots?|plugins|certs|keyring)"
     r"|/(backups?|dumps?|certs)/.*"
 )
 """Folders beside the files of a database, even with its name: `/var/lib/mysql-files`."""
@@ -67,7 +69,8 @@ def main_folders(task: TaskSpec) -> set[str]:
 def main_paths(task: TaskSpec, targets: Collection[str]) -> set[str]:
     """Of the paths at which a database has volumes or binds, those most usual for its files."""
     own = {one for one in targets if not is_beside_data(task, one)}
-    named = {x for x in own if x.startswith((*_OF_PACKAGES, "/opt/")) and DATABASE.search(x)}
+    usual = (one for one in own if one.startswith(_OF_PACKAGES) or _BELOW_OPT.fullmatch(one))
+    named = {one for one in usual if DATABASE.search(one)}
     chosen = {one for one in own if one in _ONLY_FOR_DATA or _has_pgdata(task, one)}
     return chosen | named or own & {"/data"} or own or {*targets}
 

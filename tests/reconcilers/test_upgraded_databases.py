@@ -80,6 +80,8 @@ PG, MYSQL, COUCH = "/var/lib/postgresql/data", "/var/lib/mysql", "/opt/couchdb/d
         ("mysql", ({MYSQL: "a", "/data": "b"}, ""), ({MYSQL: "c", "/data": "b"}, ""), RETURNED),
         ("couchdb", ({COUCH: "a", "/data": "b"}, ""), ({COUCH: "c", "/data": "b"}, ""), RETURNED),
         ("couchdb", ({COUCH: "a", "/data": "b"}, ""), ({COUCH: "a"}, ""), KEPT),
+        ("redis", ({"/data": "a", "/opt/redis": "b"}, ""), ({"/data": "a"}, ""), KEPT),
+        ("mysql", ({"/data": "a", f"{MYSQL}-keyring": "b"}, ""), ({"/data": "a"}, ""), KEPT),
         ("bitnami/kafka", ({"/bitnami": "a"}, ""), ({"/bitnami": "a"}, ""), KEPT),
         ("bitnami/wordpress", ({"/bitnami": "a"}, ""), ({"/bitnami": "a"}, ""), RETURNED),
     ],
