@@ -248,7 +248,9 @@ def mounts(draw: st.DrawFn, volume: VolumeSpec) -> tuple[Mount, ...]:
 def tasks(draw: st.DrawFn, number: int, volume: VolumeSpec) -> TaskSpec:
     networks, networking = draw(reach())
     by_the_node = networking.mode == "host"
-    published = [] if by_the_node else draw(st.lists(FREE_PORTS, max_size=2, unique=True))
+    # As in Compose, two entries that differ only in their names are one port.
+    free = st.lists(FREE_PORTS, max_size=2, unique_by=lambda port: replace(port, name=""))
+    published = [] if by_the_node else draw(free)
     if not by_the_node and draw(st.booleans()):
         how = {draw(st.sampled_from(("proxy_protocol", "http2", "name"))): draw(st.booleans())}
         how.pop("name", None)
