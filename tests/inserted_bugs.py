@@ -229,14 +229,14 @@ BUGS = (
     Bug(
         "work-again-after-a-drain",
         "controlplane/reconcilers/reap.py",
-        "spec.is_global and _records_completed_work(survey, place)",
-        "False",
+        " or _records_completed_work(survey, place)",
+        "",
         MIXED,
     ),
     Bug(
         "a-stand-in-for-one-time-work",
         "controlplane/reconcilers/silent_nodes.py",
-        "is_work = runs_once(spec) or",
+        "is_work = (runs_once(spec) and not is_server) or",
         "is_work = spec.is_job or",
         MIXED,
     ),

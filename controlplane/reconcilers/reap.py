@@ -134,11 +134,12 @@ def _is_remembered(survey: Survey, place: Place) -> bool:
 
 
 def _has_database(survey: Survey, place: Place) -> bool:
-    """Whether a global replica has one in a bound folder of a node to which it may return."""
+    """Whether a global replica has served one from a bound folder of a node that still suits it."""
     service, home = place.service, place.replica.home
-    return (
-        runs_database(service.spec.task) and home is not None and survey.belongs_on(service, home)
-    )
+    has_served = any(task.served_since is not None for task in place.ended)
+    if home is None or not has_served or not runs_database(service.spec.task):
+        return False
+    return survey.belongs_on(service, home)
 
 
 def _sleeps(survey: Survey, place: Place) -> bool:
