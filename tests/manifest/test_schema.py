@@ -1,7 +1,6 @@
 """The schema for editors and the loader agree on `x-orb` and on the short form."""
 
 import json
-import re
 from collections.abc import Mapping
 from functools import cache
 from pathlib import Path
@@ -146,15 +145,24 @@ def errors_of(block: str, value: object) -> list[str]:
             return [name]
         if not is_null(entry.node) and getattr(entry.node, "value", None) is not False:
             fits(shape.fields[name].shape, entry.node, name, Values(problems))
-    said = map(str, problems.found)  # the schema cannot tell 1.0 from 1; both are accepted
-    return [one for one in said if not re.search("warning: .* without quotes", one)]
+    return [str(each) for each in problems.found]
+
+
+def as_number(text: str) -> int | float:
+    """The schema cannot tell 1.0 from 1. The loader can, and may warn of it."""
+    return int(number) if (number := float(text)).is_integer() else number
+
+
+def test_a_size_with_a_decimal_point_is_accepted_with_a_warning() -> None:
+    warning = "warning: size is 1 bytes here; Compose does not apply 1.0 without quotes"
+    assert errors_of("volumes.*.x-orb", {"size": 1.0}) == [f"a.json:1:20: {warning}\n  Write 1."]
 
 
 @pytest.mark.parametrize("block", BLOCKS)
 @given(st.data())
 @settings(max_examples=examples(125), deadline=None, suppress_health_check=list(HealthCheck))
 def test_what_the_schema_accepts_the_loader_accepts(block: str, data: st.DataObject) -> None:
-    value = data.draw(BLOCK_VALUES[block])
+    value = json.loads(json.dumps(data.draw(BLOCK_VALUES[block])), parse_float=as_number)
     assume("$" not in json.dumps(value))
     if validator(block).is_valid(value):
         assert errors_of(block, value) == []
