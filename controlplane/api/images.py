@@ -13,7 +13,7 @@ from controlplane.dispatcher.image_questions import REGISTRY_WITHIN_S, Answer
 from controlplane.dispatcher.image_transfers import SourceFailed, is_loaded, words_of
 from controlplane.dispatcher.images import Images
 from controlplane.dispatcher.relays import SinkRelay
-from controlplane.dispatcher.second_copies import RECEIVERS_MAX
+from controlplane.dispatcher.second_copies import receivers
 from controlplane.edge import Context
 from controlplane.state.tables import State
 from orb.concurrency import one_at_a_time, run_until_first_ends
@@ -233,10 +233,7 @@ class _Push:
                 raise self._no_receiver([node for node in asked if node not in answers])
             await self._from_person(parts, others[0], requests)
             holders.append(others.pop(0))
-        zones = {name: node.zone for name, node in self._state.nodes.items()}
-        apart = [name for name in others if zones.get(name) != zones.get(holders[0])]
-        others = [*dict.fromkeys((*apart[:1], *others))]
-        for node in others[:RECEIVERS_MAX]:
+        for node in receivers(self._state, holders[0], others):
             if len(holders) < SEEDS and await self._from_node(holders[0], node):
                 holders.append(node)
         done = pb.ImageHolders(nodes=holders)

@@ -101,12 +101,10 @@ class SecondCopies:
         return await self._copy(pin, users[0].container.image, source, lacking)
 
     async def _copy(self, pin: str, image: str, source: NodeName, lacking: list[Answer]) -> str:
-        """Try a node of another zone first, then those with the most room."""
-        zones = {name: node.zone for name, node in self._state.nodes.items()}
+        """Prefer the nodes with the most room."""
         nodes = [one.node for one in sorted(lacking, key=lambda one: -one.found.free_bytes)]
-        apart = [name for name in nodes if zones.get(name) != zones.get(source)]
         why = ""
-        for node in islice(dict.fromkeys((*apart[:1], *nodes)), RECEIVERS_MAX):
+        for node in receivers(self._state, source, nodes):
             try:
                 async with asyncio.timeout(COPY_S_MAX):
                     await self._images.bring_early(pin, image, (source, node), is_optional=True)
@@ -142,6 +140,13 @@ class SecondCopies:
             if any(suitability.suits(one, name) for one in placements)
         )
         return [*islice(found, ASKED_MAX)]
+
+
+def receivers(state: State, source: NodeName, nodes: Sequence[NodeName]) -> list[NodeName]:
+    """The few of these *nodes* that are offered a copy, in turn; one of another zone first."""
+    zones = {name: node.zone for name, node in state.nodes.items()}
+    apart = [name for name in nodes if zones.get(name) != zones.get(source)]
+    return [*dict.fromkeys((*apart[:1], *nodes))][:RECEIVERS_MAX]
 
 
 def _having(pin: str, answers: Iterable[Answer]) -> list[NodeName]:

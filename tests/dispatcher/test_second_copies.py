@@ -1,16 +1,19 @@
 """A built image stays on two nodes. Agents and server are real; the engines are made up."""
 
+import asyncio
 from dataclasses import replace
 
 import pytest
 
 from agent.partials import Partials
+from controlplane.dispatcher import second_copies
 from controlplane.dispatcher.second_copies import SecondCopies
 from orb.clock import SystemClock
 from orb.images import received_name
+from orb.lifecycle import ReleaseStatus
 from orb.spec import Placement, VolumeSpec
 from orb.v1 import control_pb2 as pb
-from tests.agent.fake_images import FakeImages
+from tests.agent.fake_images import FakeImages, identity_of
 from tests.dispatcher.test_images import ARCHIVE, PIN, apply, push, ready, the_app, told
 from tests.factories import a_volume
 from tests.serving import until
@@ -138,3 +141,46 @@ def test_a_copy_that_keeps_failing_is_tried_ever_less_often(tmp_path):
         return saves
 
     assert told(tmp_path, story, **on_own_disks(app=ARCHIVE)) == [1, 1, 2, 2, 2, 2, 3]
+
+
+def test_a_sender_that_hangs_ends_the_copy(tmp_path, monkeypatch, caplog):
+    async def hangs(_):
+        await asyncio.Event().wait()
+        yield b""
+
+    async def story(served, machines):
+        await set_zones(served)
+        await apply(served, the_app(replicas=0))
+        machines["n1"].images.save = hangs
+        await restore(served)
+        return holders(machines)
+
+    monkeypatch.setattr(second_copies, "COPY_S_MAX", 0)
+    assert told(tmp_path, story, **on_own_disks(app=ARCHIVE)) == ["n1"]
+    assert caplog.messages.count("an image has no second copy") == 1
+
+
+def test_a_node_that_suits_any_user_of_the_image_gets_the_copy(tmp_path):
+    (admin,), app = app_on("node.name==n1").services, app_on("node.name==n3")
+    services = (replace(admin, name="admin", replicas=0), replace(app.services[0], replicas=0))
+
+    async def story(served, machines):
+        await set_zones(served)
+        await apply(served, replace(app, services=services))
+        await restore(served)
+        return holders(machines)
+
+    assert told(tmp_path, story, **on_own_disks(app=ARCHIVE)) == ["n1", "n3"]
+
+
+def test_the_image_that_a_rollback_needs_gets_a_copy_too(tmp_path):
+    async def story(served, machines):
+        await set_zones(served)
+        await apply(served, app_on("node.name!=n3"))
+        (releases,) = served.state.releases.values()
+        await until(lambda: releases[1].status is ReleaseStatus.DONE)
+        await apply(served, the_app(pin=identity_of(b"nobody has it")))
+        await restore(served)
+        return holders(machines)
+
+    assert told(tmp_path, story, **on_own_disks(app=ARCHIVE)) == ["n1", "n2"]
