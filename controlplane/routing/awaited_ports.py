@@ -13,6 +13,7 @@ from controlplane.routing.detours import sharing_network
 from controlplane.routing.entry_points import first_port
 from controlplane.routing.moved_entry_points import is_served
 from controlplane.routing.renumbered import spec_at
+from controlplane.state.agent_versions import has_first_agent
 from controlplane.state.former_revisions import in_last_done
 from controlplane.state.tables import Service, State, Task
 from orb.ids import ReplicaKey, ServiceKey
@@ -90,8 +91,10 @@ def _is_untried(state: State, service: Service) -> bool:
 
 
 def _answers_at(state: State, task: Task, port: int) -> bool:
-    """If its first port did not answer, its message would say so."""
+    """If its first port did not answer, it would have a message; not with an agent of 0.1."""
     spec = state.spec_of(task)
+    if has_first_agent(state, task.node):
+        return False
     if not is_served(state, task) or task.message or spec.healthcheck_disabled:
         return False
     first = first_tcp_port(spec.ports)

@@ -6,6 +6,7 @@ import pytest
 
 from controlplane.dispatcher.assignments import Awaiting, assignment
 from controlplane.dispatcher.sessions import Session, Sessions
+from controlplane.state.agent_versions import FIRST_AGENT
 from controlplane.state.tables import State, Task
 from orb.colocation import Ties
 from orb.ids import NodeName, TaskId
@@ -124,6 +125,13 @@ def test_a_rollback_and_the_last_good_version_begin_no_wait() -> None:
     state = updating(checked(81), checked(81, test="new"))
     releases = state.releases[WEB.owner]
     releases[2] = replace(releases[2], restores=1)
+    assert awaited(state) == (81, False)
+
+
+def test_a_task_of_an_agent_of_the_first_release_is_not_known_to_answer() -> None:
+    state = updating(checked(81), checked(81, test="new"))
+    node = state.nodes[NodeName("n1")]
+    state.nodes[node.name] = replace(node, facts=replace(node.facts, agent_version=FIRST_AGENT))
     assert awaited(state) == (81, False)
 
 
