@@ -93,9 +93,13 @@ class SecondCopies:
         usable = self._usable(users)
         answers = await self._ask(pin, [*dict.fromkeys((*known[:ASKED_MAX], *usable))])
         holders = _having(pin, answers)
+        if not holders:  # a new leader does not know the copies on nodes that take no tasks
+            rest = [one for one in self._images.nodes() if one not in usable][:ASKED_MAX]
+            holders = _having(pin, await self._ask(pin, rest))
+        staying = self._staying(holders)
         # An agent of 0.1 does not check its room before it sends.
-        source = next((one for one in holders if not has_first_agent(self._state, one)), None)
-        if source is None or len(self._staying(holders)) > 1:
+        senders = (one for one in (*staying, *holders) if not has_first_agent(self._state, one))
+        if (source := next(senders, None)) is None or len(staying) > 1:
             return ""
         lacking = [x for x in answers if x.node in usable and not (x.found.pin or x.found.why)]
         return await self._copy(pin, users[0].container.image, source, lacking)

@@ -8,9 +8,10 @@ import pytest
 from agent.partials import Partials
 from controlplane.dispatcher import second_copies
 from controlplane.dispatcher.second_copies import SecondCopies
+from controlplane.state import indexes
 from orb.clock import SystemClock
 from orb.images import received_name
-from orb.lifecycle import ReleaseStatus
+from orb.lifecycle import Availability, ReleaseStatus
 from orb.spec import Placement, VolumeSpec
 from orb.v1 import control_pb2 as pb
 from tests.agent.fake_images import FakeImages, identity_of
@@ -184,3 +185,31 @@ def test_the_image_that_a_rollback_needs_gets_a_copy_too(tmp_path):
         return holders(machines)
 
     assert told(tmp_path, story, **on_own_disks(app=ARCHIVE)) == ["n1", "n2"]
+
+
+def test_a_new_leader_finds_the_last_copy_on_a_cordoned_node(tmp_path):
+    async def story(served, machines):
+        await set_zones(served)
+        await apply(served, the_app(replicas=0))
+        close(served, "n1", Availability.CORDONED)
+        await restore(served)
+        return holders(machines)
+
+    assert told(tmp_path, story, **on_own_disks(app=ARCHIVE)) == ["n1", "n2"]
+
+
+def test_a_holder_that_stays_sends_the_copy(tmp_path):
+    async def story(served, machines):
+        await set_zones(served)
+        await apply(served, the_app(replicas=0))
+        await served.server._dispatcher.images.find_holders(PIN)
+        close(served, "n1", Availability.DRAINING)
+        await restore(served)
+        return [one.images.saves for one in machines.values()]
+
+    engines = on_own_disks(app=ARCHIVE) | {"n2": FakeImages(app=ARCHIVE)}
+    assert told(tmp_path, story, **engines) == [0, 1, 0]
+
+
+def close(served, name, availability):
+    indexes.put_node(served.state, replace(served.state.nodes[name], availability=availability))
