@@ -13,8 +13,8 @@ from orb.volumes import DATABASE, binds_data, is_for_database, keeps_data
 
 _OF_PACKAGES: Final = ("/bitnami/", "/usr/share/", "/var/lib/", "/var/opt/")
 """Where images have the files of a database in a folder with its name."""
-_BELOW_OPT: Final = re.compile("/opt/.+/data")
-"""The same for CouchDB. `/opt/redis` may be a folder for settings."""
+_CALLED_DATA: Final = re.compile(rf"/opt/.+/data|.*/({DATABASE.pattern})[-_]?data")
+"""The same for CouchDB, CockroachDB and etcd. `/opt/redis` may be a folder for settings."""
 _ONLY_FOR_DATA: Final = frozenset({"/bitnami", "/data/db"})
 """Where other images have them. `/data` may also be a folder for imports."""
 _OF_ONE_TASK: Final = re.compile(r"\.Task\.(ID|Name)\b")
@@ -69,7 +69,7 @@ def main_folders(task: TaskSpec) -> set[str]:
 def main_paths(task: TaskSpec, targets: Collection[str]) -> set[str]:
     """Of the paths at which a database has volumes or binds, those most usual for its files."""
     own = {one for one in targets if not is_beside_data(task, one)}
-    usual = (one for one in own if one.startswith(_OF_PACKAGES) or _BELOW_OPT.fullmatch(one))
+    usual = (one for one in own if one.startswith(_OF_PACKAGES) or _CALLED_DATA.fullmatch(one))
     named = {one for one in usual if DATABASE.search(one)}
     chosen = {one for one in own if one in _ONLY_FOR_DATA or _has_pgdata(task, one)}
     return chosen | named or own & {"/data"} or own or {*targets}

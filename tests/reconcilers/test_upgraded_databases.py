@@ -82,6 +82,7 @@ PG, MYSQL, COUCH = "/var/lib/postgresql/data", "/var/lib/mysql", "/opt/couchdb/d
         ("couchdb", ({COUCH: "a", "/data": "b"}, ""), ({COUCH: "a"}, ""), KEPT),
         ("redis", ({"/data": "a", "/opt/redis": "b"}, ""), ({"/data": "a"}, ""), KEPT),
         ("mysql", ({"/data": "a", f"{MYSQL}-keyring": "b"}, ""), ({"/data": "a"}, ""), KEPT),
+        ("etcd", ({"/etcd-data": "a", "/data": "b"}, ""), ({"/etcd-data": "a"}, ""), KEPT),
         ("bitnami/kafka", ({"/bitnami": "a"}, ""), ({"/bitnami": "a"}, ""), KEPT),
         ("bitnami/wordpress", ({"/bitnami": "a"}, ""), ({"/bitnami": "a"}, ""), RETURNED),
     ],
