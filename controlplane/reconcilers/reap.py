@@ -60,8 +60,11 @@ def _old_tasks(survey: Survey) -> Iterator[TaskId]:
                     _last_as_worker(place),
                     *moved,
                 )
-                proof = last_long_served(survey.state, place, survey.now)
-                yield from (task.id for task in old if task not in (*kept, proof))
+                proofs = (
+                    last_long_served(survey.state, place, survey.now),
+                    _last_as_global_database(place),
+                )
+                yield from (task.id for task in old if task not in (*kept, *proofs))
 
 
 def _of_use(survey: Survey, place: Place) -> Sequence[Task | None]:
@@ -135,11 +138,17 @@ def _is_remembered(survey: Survey, place: Place) -> bool:
 
 def _has_database(survey: Survey, place: Place) -> bool:
     """Whether a global replica has served one from a bound folder of a node that still suits it."""
-    service, home = place.service, place.replica.home
-    has_served = any(task.served_since is not None for task in place.ended)
-    if home is None or not has_served or not runs_database(service.spec.task):
+    home = place.replica.home
+    if home is None or _last_as_global_database(place) is None:
         return False
-    return survey.belongs_on(service, home)
+    return survey.belongs_on(place.service, home)
+
+
+def _last_as_global_database(place: Place) -> Task | None:
+    """The last ended task that has served one from a bound folder, also before many crashes."""
+    spec = place.service.spec
+    ended = reversed(place.ended) if spec.is_global and runs_database(spec.task) else ()
+    return next((task for task in ended if task.served_since is not None), None)
 
 
 def _sleeps(survey: Survey, place: Place) -> bool:

@@ -12,7 +12,7 @@ from orb.spec import Mode, Mount, Placement, ServiceSpec, VolumeSpec
 from tests.api.looks import a_look
 from tests.api.test_data_at_zero import NAMED, after, db
 from tests.factories import a_service_spec
-from tests.reconcilers.settling import Toy
+from tests.reconcilers.settling import Toy, failed
 from tests.reconcilers.test_database_folders import FILES, prepared
 from tests.reconcilers.unnamed_volumes import WithVolumes, service
 
@@ -57,6 +57,18 @@ def test_a_global_one_that_a_drain_has_stopped(mount: Mount) -> None:
     toy.set_availability("n1", Availability.DRAINING)
     toy.run(60, step_ms=2_000)
     assert (toy.where("db/1"), named(toy)) == ([], {"n1": ("shop.db",)})
+
+
+def test_a_global_one_that_kept_crashing_before_the_drain() -> None:
+    toy, _ = prepared()
+    toy.apply_app(replace(db(FILES), mode=Mode.GLOBAL))
+    toy.run(60, step_ms=2_000)
+    usual = toy.behaviour
+    toy.behaviour = lambda task: failed(task) if task.node == "n1" else usual(task)
+    toy.run(60, step_ms=2_000)
+    toy.set_availability("n1", Availability.DRAINING)
+    toy.run(60, step_ms=2_000)
+    assert named(toy) == {"n1": ("shop.db",)}
 
 
 def test_a_global_one_that_has_moved_does_not_return_when_it_becomes_replicated() -> None:
