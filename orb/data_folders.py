@@ -8,6 +8,7 @@ from typing import Final
 
 from orb.host_paths import is_a_file, is_everywhere
 from orb.images import repository_of
+from orb.same_storage import with_former_spelling
 from orb.spec import Mount, MountKind, ServiceSpec, TaskSpec, UpdateOrder
 from orb.volumes import DATABASE, binds_data, is_for_database, keeps_data
 
@@ -120,7 +121,7 @@ def database_mounts(task: TaskSpec) -> list[Mount]:
 
 def exchanged_storage(before: TaskSpec, after: TaskSpec) -> tuple[str, str] | None:
     """The volumes and folders that a database leaves, and those that it gets instead, in words."""
-    had, has = _storage(before), _storage(after)
+    had, has = _storage(before), _storage(with_former_spelling(before, after))
     left, gained = (", ".join(sorted(names)) for names in (had - has, has - had))
     return (left, gained) if left and gained else None
 

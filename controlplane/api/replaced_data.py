@@ -14,6 +14,7 @@ from controlplane.state.tables import Service, State
 from orb.data_folders import database_folders, database_mounts, written_folders
 from orb.ids import AppKey, ServiceKey
 from orb.images import repository_of
+from orb.same_storage import is_in_memory, is_same_storage
 from orb.spec import AppSpec, Mount, MountKind, ServiceSpec, TaskSpec
 from orb.volumes import keeps_data
 
@@ -193,7 +194,7 @@ def _replaced(state: State, service: Service, task: TaskSpec, name: str) -> Iter
         if folder in others and name == service.key.service  # a rename has its own warning
     }
     for old, what in _written(service.spec.task):
-        paths = [path for path, one in mounts.items() if _is_same_storage(old, one)]
+        paths = [path for path, one in mounts.items() if is_same_storage(old, one)]
         is_needed = old.target not in paths and keeps_data(old.target)
         if paths and is_needed:
             yield (
@@ -218,7 +219,7 @@ def _other_parts(old: TaskSpec, mounts: Mapping[str, Mount], name: str) -> Itera
     for had, what in _written(old):
         has = mounts.get(had.target)
         is_other = has is not None and normpath(has.subpath) != normpath(had.subpath)
-        if has and is_other and _is_same_storage(had, has) and keeps_data(had.target):
+        if has and is_other and is_same_storage(had, has) and keeps_data(had.target):
             yield f"warning: {name} gets another `subpath` of {what} at {had.target}. {_DATA_STAYS}"
 
 
@@ -226,38 +227,10 @@ def _written(task: TaskSpec) -> Iterator[tuple[Mount, str]]:
     """The named volumes and the bound folders with data that it writes to, each with its name."""
     folders = written_folders(task)
     for one in task.container.mounts:
-        if one.kind is MountKind.VOLUME and not (one.read_only or _is_in_memory(one)):
+        if one.kind is MountKind.VOLUME and not (one.read_only or is_in_memory(one)):
             yield one, f"the volume {one.own_name or one.source}"
         elif one.kind is MountKind.BIND and not one.read_only and one.source in folders:
             yield one, f"the folder {one.source}"
-
-
-def _is_same_storage(old: Mount, new: Mount) -> bool:
-    if old.kind is new.kind is MountKind.VOLUME:
-        return _is_same_volume(old, new)
-    return bool(_folder(old)) and _folder(old) == _folder(new)
-
-
-def _folder(mount: Mount) -> str:
-    """The folder of the node that it mounts; empty if it names none."""
-    return mount.source if mount.kind is MountKind.BIND else _device(mount).get("device", "")
-
-
-def _is_same_volume(old: Mount, new: Mount) -> bool:
-    """Releases have their own warning for another `name` under the same key."""
-    has_name = bool(old.own_name) and old.own_name == new.own_name
-    has_device = bool(_device(old)) and _device(old) == _device(new)
-    return new.kind is MountKind.VOLUME and (old.source == new.source or has_name or has_device)
-
-
-def _device(mount: Mount) -> Mapping[str, str]:
-    """The options of a volume whose data is on a file server, on a disk or in a given folder."""
-    options = mount.volume.driver_opts if mount.volume else {}
-    return options if "device" in options and not _is_in_memory(mount) else {}
-
-
-def _is_in_memory(mount: Mount) -> bool:
-    return mount.volume is not None and mount.volume.driver_opts.get("type") == "tmpfs"
 
 
 def notes_on_other_apps(state: State, app: AppKey, spec: AppSpec) -> tuple[str, ...]:

@@ -22,6 +22,7 @@ from orb.data_folders import (
 )
 from orb.ids import AppKey, ServiceKey
 from orb.images import full_name
+from orb.same_storage import with_former_spelling
 from orb.spec import AppSpec, ServiceSpec, TaskSpec, VolumeSpec
 
 KEEPS_UPGRADES_RULES: Final = 3
@@ -42,6 +43,7 @@ def upgraded_since(state: State, app: AppKey, then: AppSpec, now: AppSpec) -> li
 def _has_same_data(state: State, app: AppKey, old: ServiceSpec, new: ServiceSpec) -> bool:
     """A folder for imports or backups may have changed. The volume of the image may be unused if
     the manifest has another one."""
+    new = replace(new, task=with_former_spelling(old.task, new.task))
     files, mounts = database_files(state, app, old), database_mounts(old.task)
     declared = [one.target for one in mounts if not is_beside_data(old.task, one.target)]
     main = main_paths(old.task, declared or [target for target, *_ in files])

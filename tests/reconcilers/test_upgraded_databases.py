@@ -5,9 +5,10 @@ from dataclasses import replace
 import pytest
 
 from controlplane.state.commands import RegisterNode, ReportTasks, RestartServices, UndoRelease
+from controlplane.state.rollback_notes import notes_on_storage
 from controlplane.state.upgraded_databases import upgraded_since
 from orb.lifecycle import ReleaseStatus, TaskState
-from orb.spec import Dependency, FailureAction, Mode, Port
+from orb.spec import Dependency, FailureAction, Mode, Mount, MountKind, Port, VolumeSpec
 from orb.work import Report
 from tests.factories import a_service, a_state_with, a_volume, an_app_spec
 from tests.reconcilers.rejoin_histories import SHOP
@@ -98,6 +99,42 @@ def test_only_the_place_of_its_files_decides_whether_it_has_the_same_data(
 
     shop = Shop().apply(OLD[0], version("1", *before)).apply(BAD, version("2", *after))
     assert shop.play(["wait"]).serving() == end
+
+
+def declared(key, name="", **options):
+    spec = VolumeSpec(name=key, outside_name=name, driver_opts=options)
+    return replace(a_volume(key), volume=spec)
+
+
+BIND = Mount(kind=MountKind.BIND, source="/srv/db", target="/data")
+FOLDER = {"type": "none", "o": "bind"}
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "upgraded"),
+    [
+        (BIND, declared("a", device="/srv/db/", **FOLDER), ["db"]),
+        (declared("a", device="/srv/db", **FOLDER), BIND, ["db"]),
+        (declared("a", "files"), declared("b", "files"), ["db"]),
+        (BIND, declared("a", device="/srv/new", **FOLDER), []),
+        (BIND, replace(declared("a", device="/srv/db", **FOLDER), subpath="new"), []),
+        (declared("a", "files"), declared("b", "other"), []),
+        (declared("a"), declared("b"), []),
+    ],
+)
+def test_the_same_data_counts_however_its_mount_is_written(before, after, upgraded):
+    old, new = with_container(OLD[1], mounts=(before,)), with_container(NEW, mounts=(after,))
+    state = a_state_with(a_service("db", spec=new))
+    assert upgraded_since(state, SHOP, an_app_spec(old), an_app_spec(new)) == upgraded
+    assert list(notes_on_storage(an_app_spec(new), an_app_spec(old))) == (
+        [] if upgraded else ["db"]
+    )
+
+
+def test_it_stays_if_the_release_turns_its_bind_into_a_volume():
+    folder = declared("a", device="/srv/db", **FOLDER)
+    old, new = with_container(OLD[1], mounts=(BIND,)), with_container(NEW, mounts=(folder,))
+    assert Shop().apply(OLD[0], old).apply(BAD, new).play(["wait"]).serving() == KEPT
 
 
 @pytest.mark.parametrize(("volume", "upgraded"), [("a", ["db"]), ("b", [])])
