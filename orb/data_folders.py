@@ -14,8 +14,12 @@ from orb.volumes import DATABASE, binds_data, is_for_database, keeps_data
 
 _OF_PACKAGES: Final = ("/bitnami/", "/usr/share/", "/var/lib/", "/var/opt/")
 """Where images have the files of a database in a folder with its name."""
-_CALLED_DATA: Final = re.compile(rf"/opt/.+/data|.*/({DATABASE.pattern})[-_]?data")
+_CALLED_DATA: Final = re.compile(r"/opt/.+/data|/etcd[-_]?data|/cockroach/cockroach-data")
 """The same for CouchDB, CockroachDB and etcd. `/opt/redis` may be a folder for settings."""
+_DATA_OPTION: Final = re.compile(
+    r"--(?:datadir|data-dir|dbpath|dir|store)[= ]['\"]?(/[^\s'\";&|,]*)"
+)
+"""How the command of MySQL, etcd, MongoDB, Redis or CockroachDB names the folder of its files."""
 _ONLY_FOR_DATA: Final = frozenset({"/bitnami", "/data/db"})
 """Where other images have them. `/data` may also be a folder for imports."""
 _OF_ONE_TASK: Final = re.compile(r"\.Task\.(ID|Name)\b")
@@ -68,12 +72,28 @@ def main_folders(task: TaskSpec) -> set[str]:
 
 
 def main_paths(task: TaskSpec, targets: Collection[str]) -> set[str]:
-    """Of the paths at which a database has volumes or binds, those most usual for its files."""
+    """Of the paths at which a database has volumes or binds, the one that its command names, or
+    else those most usual for its files."""
+    if stated := _stated_paths(task, targets):
+        return stated
     own = {one for one in targets if not is_beside_data(task, one)}
     usual = (one for one in own if one.startswith(_OF_PACKAGES) or _CALLED_DATA.fullmatch(one))
     named = {one for one in usual if DATABASE.search(one)}
     chosen = {one for one in own if one in _ONLY_FOR_DATA or _has_pgdata(task, one)}
     return chosen | named or own & {"/data"} or own or {*targets}
+
+
+def _stated_paths(task: TaskSpec, targets: Collection[str]) -> set[str]:
+    """The innermost of the paths around each folder that its command names for its files."""
+    around = (
+        [one for one in targets if f"{folder}/".startswith(f"{one}/")]
+        for folder in _DATA_OPTION.findall(_started(task))
+    )
+    return {max(paths, key=len) for paths in around if paths}
+
+
+def _started(task: TaskSpec) -> str:
+    return " ".join((*(task.container.entrypoint or ()), *(task.container.command or ())))
 
 
 def is_beside_data(task: TaskSpec, target: str) -> bool:
@@ -219,8 +239,7 @@ def keeps_changes_in_memory(task: TaskSpec) -> bool:
 
 def starts_memory_server(task: TaskSpec) -> bool:
     """Whether its command starts the server of such a database, also through a shell."""
-    started = " ".join((*(task.container.entrypoint or ()), *(task.container.command or ())))
-    return bool(_IN_MEMORY_SERVER.search(started))
+    return bool(_IN_MEMORY_SERVER.search(_started(task)))
 
 
 def is_database_image(image: str) -> bool:

@@ -84,6 +84,8 @@ PG, MYSQL, COUCH = "/var/lib/postgresql/data", "/var/lib/mysql", "/opt/couchdb/d
         ("redis", ({"/data": "a", "/opt/redis": "b"}, ""), ({"/data": "a"}, ""), KEPT),
         ("mysql", ({"/data": "a", f"{MYSQL}-keyring": "b"}, ""), ({"/data": "a"}, ""), KEPT),
         ("etcd", ({"/etcd-data": "a", "/data": "b"}, ""), ({"/etcd-data": "a"}, ""), KEPT),
+        ("redis", ({"/data": "a", "/import/redis-data": "b"}, ""), ({"/data": "a"}, ""), KEPT),
+        ("postgres", ({PG: "a", "/old/postgres-data": "b"}, ""), ({PG: "a"}, ""), KEPT),
         ("bitnami/kafka", ({"/bitnami": "a"}, ""), ({"/bitnami": "a"}, ""), KEPT),
         ("bitnami/wordpress", ({"/bitnami": "a"}, ""), ({"/bitnami": "a"}, ""), RETURNED),
     ],
@@ -99,6 +101,26 @@ def test_only_the_place_of_its_files_decides_whether_it_has_the_same_data(
 
     shop = Shop().apply(OLD[0], version("1", *before)).apply(BAD, version("2", *after))
     assert shop.play(["wait"]).serving() == end
+
+
+@pytest.mark.parametrize(
+    ("image", "command"),
+    [
+        ("mysql", ("--datadir=/opt/files/db",)),
+        ("mongo", ("mongod", "--dbpath", "/opt/files/db/1")),
+        ("redis", ("sh", "-c", "exec redis-server --dir '/opt/files/db/'")),
+    ],
+)
+@pytest.mark.parametrize(("replaced", "upgraded"), [("/data", ["db"]), ("/opt/files/db", [])])
+def test_its_command_can_name_the_place_of_its_files(image, command, replaced, upgraded):
+    def version(number):
+        paths = {"a": "/opt/files/db", "b": "/data", "c": "/opt"}
+        keys = {f"{key}{number}" if at == replaced else key: at for key, at in paths.items()}
+        mounts = tuple(a_volume(*one) for one in keys.items())
+        return with_container(database("1", f"{image}:{number}"), mounts=mounts, command=command)
+
+    state = a_state_with(a_service("db", spec=version(2)))
+    assert upgraded_since(state, SHOP, *(an_app_spec(version(n)) for n in (1, 2))) == upgraded
 
 
 def declared(key, name="", **options):
