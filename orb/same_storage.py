@@ -1,16 +1,58 @@
 """Whether two mounts lead to the same data, although the manifest writes them differently."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator
 from dataclasses import replace
+from posixpath import normpath
+from typing import Final
 
-from orb.spec import Mount, MountKind, TaskSpec
+from orb.spec import Mount, MountKind, TaskSpec, VolumeSpec
+
+_NFS: Final = frozenset({"nfs", "nfs4"})
+_SMB: Final = frozenset({"cifs", "smb3", "smbfs"})
+_PARTS: Final = ("addr=", "fs=", "mds_namespace=", "subvol=", "subvolid=")
+"""Options that choose a server or a part of another `device`."""
+
+
+def place_of(mount: Mount) -> str:
+    """The folder, share or disk that it mounts, without its `subpath`; empty if it names none."""
+    if mount.kind is MountKind.BIND:
+        return normpath(mount.source)
+    return "" if mount.volume is None else place_of_volume(mount.volume)
+
+
+def place_of_volume(volume: VolumeSpec) -> str:
+    """The same for a volume. Messages show it, so it has no option that may be a password."""
+    options = volume.driver_opts
+    device, kind = options.get("device", ""), options.get("type", "").lower()
+    flags = options.get("o", "").split(",")
+    address = next((one.removeprefix("addr=") for one in flags if one.startswith("addr=")), "")
+    if device in {"", "none", kind} or kind == "tmpfs":
+        return ""
+    if "bind" in flags or "rbind" in flags:
+        return normpath(device)
+    if kind in _NFS:
+        host, _, path = device.partition(":/")
+        return f"{address or host}:{normpath(f'/{path}')}"
+    if kind in _SMB:
+        host, _, path = device.lstrip("/").partition("/")
+        return f"//{address or host}{normpath(f'/{path}')}"
+    return " ".join((device, *(one for one in flags if one.startswith(_PARTS))))
 
 
 def is_same_storage(old: Mount, new: Mount) -> bool:
-    """Whether both mount the same volume, or the same folder of the node."""
-    if old.kind is new.kind is MountKind.VOLUME:
-        return _is_same_volume(old, new)
-    return bool(_folder(old)) and _folder(old) == _folder(new)
+    """Whether both mount the same volume or place. Releases have their own warning for another
+    `name` under the same key."""
+    return _is_same_volume(old, new) or (bool(place_of(old)) and place_of(old) == place_of(new))
+
+
+def respelled(before: TaskSpec, after: TaskSpec) -> Iterator[tuple[Mount, Mount]]:
+    """The pairs of mounts that write to one place, although they are different volumes, or only one
+    is a bind. Nothing else in the cluster knows that they have the same data."""
+    had = {(place_of(one), one.subpath): one for one in _written(before) if place_of(one)}
+    for new in _written(after):
+        old = had.get((place_of(new), new.subpath))
+        if old is not None and _known_as(old) != _known_as(new):
+            yield old, new
 
 
 def with_former_spelling(before: TaskSpec, after: TaskSpec) -> TaskSpec:
@@ -18,7 +60,7 @@ def with_former_spelling(before: TaskSpec, after: TaskSpec) -> TaskSpec:
     bind has become a volume for that folder, or a volume with a `name` has got another key."""
     had = {one.target: one for one in before.container.mounts}
     mounts = tuple(
-        old if (old := had.get(new.target)) and _is_respelled(old, new) else new
+        old if (old := had.get(new.target)) and _stands_for(old, new) else new
         for new in after.container.mounts
     )
     return replace(after, container=replace(after.container, mounts=mounts))
@@ -29,25 +71,19 @@ def is_in_memory(mount: Mount) -> bool:
     return mount.volume is not None and mount.volume.driver_opts.get("type") == "tmpfs"
 
 
-def _is_respelled(old: Mount, new: Mount) -> bool:
+def _stands_for(old: Mount, new: Mount) -> bool:
     is_used_alike = (old.subpath, old.read_only) == (new.subpath, new.read_only)
     return old.source != new.source and is_used_alike and is_same_storage(old, new)
 
 
-def _folder(mount: Mount) -> str:
-    """The folder of the node that it mounts; empty if it names none."""
-    path = mount.source if mount.kind is MountKind.BIND else _device(mount).get("device", "")
-    return path.rstrip("/") or path
+def _known_as(mount: Mount) -> tuple[str, str]:
+    return mount.own_name, "" if mount.own_name else mount.source
 
 
 def _is_same_volume(old: Mount, new: Mount) -> bool:
-    """Releases have their own warning for another `name` under the same key."""
     has_name = bool(old.own_name) and old.own_name == new.own_name
-    has_device = bool(_device(old)) and _device(old) == _device(new)
-    return old.source == new.source or has_name or has_device
+    return old.kind is new.kind is MountKind.VOLUME and (old.source == new.source or has_name)
 
 
-def _device(mount: Mount) -> Mapping[str, str]:
-    """The options of a volume whose data is on a file server, on a disk or in a given folder."""
-    options = mount.volume.driver_opts if mount.volume else {}
-    return options if "device" in options and not is_in_memory(mount) else {}
+def _written(task: TaskSpec) -> Iterator[Mount]:
+    return (one for one in task.container.mounts if not one.read_only)

@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 
 from orb.data_folders import database_mounts, is_beside_data
 from orb.images import repository_of
+from orb.same_storage import place_of
 from orb.spec import AppSpec, Condition, Mount, MountKind, ServiceSpec
 from orb.volumes import DATABASE, binds_data, is_for_database, keeps_data
 
@@ -173,4 +174,4 @@ def _written(service: ServiceSpec) -> Iterator[Mount]:
 
 
 def _data(mount: Mount) -> _Data:
-    return mount.own_name or mount.source, mount.subpath
+    return mount.own_name or place_of(mount) or mount.source, mount.subpath

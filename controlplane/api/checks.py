@@ -21,6 +21,7 @@ from controlplane.api.kept_writers import check_kept_writers
 from controlplane.api.look import Look
 from controlplane.api.overlaps.judge import check_overlaps
 from controlplane.api.requests import app_named
+from controlplane.api.respelled_data import check_respelled_data
 from controlplane.api.secret_certificates import check_not_expired, check_other_sites
 from controlplane.api.successors import check_successors
 from controlplane.api.unchecked_ports import check_default_ports
@@ -76,6 +77,7 @@ async def check_declared(
     check_fixed_homes(state, app, command.spec)
     check_kept_writers(state, app, command.spec, request)
     check_successors(state, app, command.spec)
+    check_respelled_data(state, app, command.spec)
     check_default_ports(state, app, command.spec)
     check_container_names(state, app, command.spec)
     if shows_certificates(command.spec):
@@ -96,6 +98,7 @@ async def check_undo(state: State, command: UndoRelease) -> None:
     check_volumes(state, command.app, found.spec)
     check_overlaps(state, command.app, found.spec, only_volumes=True)
     check_successors(state, command.app, found.spec)
+    check_respelled_data(state, command.app, found.spec)
     check_container_names(state, command.app, found.spec)
     spec = restored.undone_spec(state, command, found)
     for name, content in _new_certificates(state, command.app, spec).items():

@@ -10,6 +10,7 @@ from controlplane.state.tables import Replica, State
 from orb.data_folders import database_folders, database_volumes
 from orb.host_paths import is_a_file, is_everywhere
 from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey
+from orb.same_storage import respelled
 from orb.spec import AppSpec, Mount, ServiceSpec
 
 NAMED_MAX: Final = 3
@@ -37,7 +38,7 @@ def told(state: State, app: AppKey, spec: AppSpec, earlier: AppSpec | None) -> I
                 "time, which destroys a database: run a single replica, or give each one a service "
                 "and a volume of its own"
             )
-        new = _folders(service) - _folders(old)
+        new = _folders(service) - _folders(old) - _had_as_volumes(old, service)
         if not new or service.is_global:
             continue
         who = _who_creates(state, app, service, nodes)
@@ -90,6 +91,13 @@ def _may_meet(service: ServiceSpec) -> bool:
 def _folders(service: ServiceSpec | None) -> frozenset[str]:
     paths = bound_paths.created(service.task) if service else ()
     return frozenset(path for path in paths if not (is_a_file(path) or is_everywhere(path)))
+
+
+def _had_as_volumes(old: ServiceSpec | None, new: ServiceSpec) -> set[str]:
+    """The folders with which the service stays on its node (`same_folders`)."""
+    if old is None or old.task.placement != new.task.placement:
+        return set()
+    return {gets.source for _, gets in respelled(old.task, new.task)}
 
 
 def _who_creates(state: State, app: AppKey, service: ServiceSpec, nodes: Suitability) -> str:

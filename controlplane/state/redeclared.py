@@ -15,6 +15,7 @@ from controlplane.state.tables import Release, State
 from orb.bridge_options import BRIDGE_NAME
 from orb.container import NetworkSpec
 from orb.data_folders import runs_database
+from orb.same_storage import place_of_volume
 from orb.spec import AppSpec, VolumeSpec
 
 WARNS_RULES: Final = 3
@@ -65,6 +66,8 @@ def _of_grace_periods(spec: AppSpec, earlier: AppSpec) -> Iterator[str]:
 
 def _of_volume(old: VolumeSpec, new: VolumeSpec) -> str:
     other = "is another one now: it does not get the former data, which stays where it is"
+    if not new.external and (place := place_of_volume(new)) and place == place_of_volume(old):
+        other = ""
     names = [one.outside_name or (one.name if one.external else "") for one in (old, new)]
     if names[0] != names[1]:
         may_be_own = not all(names) and "".join(names).startswith("orb-")

@@ -31,6 +31,7 @@ from controlplane.state import (
     removed_nodes,
     removed_work,
     replicas,
+    same_folders,
     scaling,
     service_addresses,
     tasks,
@@ -337,12 +338,14 @@ def _take_effect(
     changed_work.remember(state, made, completed)
     unused_folders.note_changed(state, key, before)
     last_uses.drop_empty_homes(state, before)
+    stays = same_folders.found(state, before)
     own_copies.pass_on(state, key, before)
     homes.leave(state, before)
     return_to_volumes(state, before)
     last_uses.correct_homes(state, before)
     own_copies.move_waiting(state, before)
     empty_homes.correct(state, key)
+    same_folders.keep(state, stays)
     for old in before:
         former_homes.restore(state, old.key)
     awaited = removed_nodes.volumes_away(state) if origin.automatic else awaited

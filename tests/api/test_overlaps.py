@@ -143,6 +143,11 @@ def test_a_database_does_not_start_on_the_external_volume_of_another_environment
         ),
         (
             with_volume({"driver_opts": NFS}),
+            with_volume({"driver_opts": {**NFS, "device": "files.test:/shop"}}),
+            REFUSED,
+        ),
+        (
+            with_volume({"driver_opts": NFS}),
             with_volume({"driver_opts": {**NFS, "o": "addr=other.test"}}),
             APPLIED,
         ),

@@ -11,6 +11,7 @@ from controlplane.state.tables import Service, State
 from controlplane.state.written_volumes import may_run, may_share_node
 from orb.data_folders import has_database
 from orb.ids import AppKey, ServiceKey
+from orb.same_storage import place_of_volume
 from orb.spec import TaskSpec, VolumeSpec
 from orb.volumes import is_on_one_node
 
@@ -127,8 +128,5 @@ def _uses(task: TaskSpec) -> Iterator[_Use]:
 
 def _share(volume: VolumeSpec) -> str:
     """The server and the path of a volume on a file server; empty for others."""
-    options = volume.driver_opts
-    if volume.external or is_on_one_node("", options) or not options.get("device"):
-        return ""
-    server = (one for one in options.get("o", "").split(",") if one.startswith("addr="))
-    return f"{next(server, '')} {options['device'].rstrip('/')}"
+    is_shared = not (volume.external or is_on_one_node("", volume.driver_opts))
+    return place_of_volume(volume) if is_shared else ""

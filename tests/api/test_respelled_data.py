@@ -1,0 +1,154 @@
+"""A folder or share has the same data, whether a bind or a volume of any key mounts it."""
+
+import asyncio
+from dataclasses import replace
+from itertools import permutations
+
+import pytest
+
+from controlplane.api.checks import check_undo
+from controlplane.api.respelled_data import check_respelled_data
+from controlplane.state.commands import ApplyApp, UndoRelease
+from orb.errors import Conflict
+from orb.lifecycle import Availability
+from orb.same_storage import place_of
+from orb.second_writers import second_writers
+from orb.spec import Mode, Mount, MountKind, Placement, VolumeSpec
+from tests.factories import a_service_spec, a_volume, an_app_spec
+from tests.reconcilers.rejoin_histories import SHOP
+from tests.reconcilers.settling import failed
+from tests.reconcilers.test_joiners import Real
+
+FOLDER = {"type": "none", "o": "bind", "device": "/srv/db"}
+SHARE = {"type": "nfs", "o": "addr=files,rw", "device": ":/db"}
+
+
+def volume(key, options, name=""):
+    declared = VolumeSpec(name=key, outside_name=name, driver_opts=options)
+    return replace(a_volume(key), volume=declared)
+
+
+BIND = Mount(kind=MountKind.BIND, source="/srv/db", target="/data", create_host_path=True)
+LOCAL = [BIND, volume("a", FOLDER), volume("b", FOLDER), volume("a", FOLDER, "files")]
+PAIRS = list(permutations(LOCAL, 2))
+SHARED = (volume("a", SHARE), volume("b", SHARE))
+
+
+def redis(mount, name="db", image="redis:8", **changes):
+    return replace(a_service_spec(name, replicas=1, image=image, mounts=(mount,)), **changes)
+
+
+def on_last_node(*services):
+    """The scheduler would choose n1."""
+    toy = Real(nodes=3)
+    for availability in (Availability.CORDONED, Availability.ACTIVE):
+        toy.set_availability("n1", availability)
+        toy.set_availability("n2", availability)
+        toy.apply_app(*services)
+        toy.run(15, 1_000)
+    return toy
+
+
+def release(toy, *services):
+    """Returns its warnings."""
+    answer = toy.do(ApplyApp(environment="default", spec=an_app_spec(*services)))
+    toy.run(40, 1_000)
+    return [line for line in answer.details if line.startswith("warning")]
+
+
+@pytest.mark.parametrize(("old", "new"), PAIRS)
+def test_a_database_stays_with_its_folder(old, new):
+    toy = on_last_node(redis(old))
+    assert (release(toy, redis(new)), toy.living()) == ([], ["db/1@n3 r2 RUNNING"])
+
+
+@pytest.mark.parametrize(("old", "new"), PAIRS)
+def test_it_stays_there_in_a_rollback_too(old, new):
+    toy = on_last_node(redis(old))
+    toy.behaviour = lambda task: failed(task) if task.revision == 2 else None
+    release(toy, redis(new))
+    assert (toy.release()[0], {task.node for task in toy.state.tasks.values()}) == (3, {"n3"})
+
+
+def test_a_service_that_shares_the_new_volume_follows_the_database():
+    toy = on_last_node(redis(BIND))
+    release(toy, redis(replace(LOCAL[1], read_only=True), "backup", "app:1"), redis(LOCAL[1]))
+    assert toy.living() == ["backup/1@n3 r2 RUNNING", "db/1@n3 r2 RUNNING"]
+
+
+@pytest.mark.parametrize("old", LOCAL[:2])
+def test_a_constraint_leads_it_to_a_copy_on_another_node(old):
+    toy, new = on_last_node(redis(old)), redis(LOCAL[2])
+    placement = Placement(constraints=("node.name == n2",))
+    release(toy, replace(new, task=replace(new.task, placement=placement)))
+    assert toy.living() == ["db/1@n2 r2 RUNNING"]
+
+
+@pytest.mark.parametrize(("old", "new"), [*PAIRS, SHARED])
+def test_a_rename_with_another_mount_is_refused_until_it_is_split(old, new):
+    toy = on_last_node(redis(old))
+    with pytest.raises(Conflict, match=f"store takes over {place_of(old)} from db, but as "):
+        check_respelled_data(toy.state, SHOP, an_app_spec(redis(new, "store")))
+    for mount in (old, new):
+        check_respelled_data(toy.state, SHOP, an_app_spec(redis(mount, "store")))
+        release(toy, redis(mount, "store"))
+    with pytest.raises(Conflict, match=f"db takes over {place_of(old)} from store, but as "):
+        asyncio.run(check_undo(toy.state, UndoRelease(app=SHOP, to=1)))
+
+
+def test_the_refusal_says_what_helps():
+    state = on_last_node(redis(BIND)).state
+    with pytest.raises(Conflict) as caught:
+        check_respelled_data(state, SHOP, an_app_spec(redis(LOCAL[3], "store")))
+    assert caught.value.message == (
+        "store takes over /srv/db from db, but as the volume a with the name files instead of a "
+        "bind: it could start beside db, or on a node without the data"
+    )
+    assert (
+        caught.value.remedy == "make two releases: first give store a bind, then change its mount"
+    )
+
+
+@pytest.mark.parametrize(
+    "services",
+    [
+        [redis(BIND), redis(LOCAL[1], "second")],
+        [redis(volume("a", {**FOLDER, "device": "/srv/other"}), "store")],
+        [redis(replace(LOCAL[1], subpath="new"), "store")],
+        [redis(replace(LOCAL[1], read_only=True), "store")],
+        [redis(LOCAL[1], "restore", mode=Mode.REPLICATED_JOB)],
+        [redis(replace(LOCAL[1], target="/old"), "tool", "app:1")],
+    ],
+)
+def test_other_uses_of_the_folder_are_allowed(services):
+    assert (
+        check_respelled_data(on_last_node(redis(BIND)).state, SHOP, an_app_spec(*services)) is None
+    )
+
+
+@pytest.mark.parametrize(("old", "new"), [(BIND, LOCAL[1]), SHARED])
+def test_a_partial_apply_sees_the_second_writer(old, new):
+    now, declared = redis(old), redis(new, "store")
+    found = second_writers(an_app_spec(now, declared), an_app_spec(now), an_app_spec(declared))
+    assert list(found) == [(declared, now, place_of(old))]
+
+
+@pytest.mark.parametrize(
+    ("options", "place"),
+    [
+        ({**FOLDER, "o": "rw,rbind", "device": "/srv//db/"}, "/srv/db"),
+        (SHARE, "files:/db"),
+        ({"type": "nfs4", "o": "addr=files", "device": "nas:/db/"}, "files:/db"),
+        ({"type": "nfs", "device": "files:/db"}, "files:/db"),
+        ({"type": "cifs", "o": "username=a,password=b", "device": "//files/db"}, "//files/db"),
+        ({"type": "ext4", "o": "noatime", "device": "/dev/sdb"}, "/dev/sdb"),
+        ({"type": "btrfs", "o": "ssd,subvol=db", "device": "/dev/sdb"}, "/dev/sdb subvol=db"),
+        ({"type": "ceph", "o": "name=a,secret=b", "device": "files:/db"}, "files:/db"),
+        ({"type": "9p", "o": "trans=virtio", "device": "files"}, "files"),
+        ({"type": "overlay", "o": "lowerdir=/a", "device": "overlay"}, ""),
+        ({"type": "tmpfs", "device": "tmpfs"}, ""),
+        ({"size": "1G"}, ""),
+    ],
+)
+def test_the_place_of_a_volume_has_no_other_options(options, place):
+    assert place_of(volume("a", options)) == place
