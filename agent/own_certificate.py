@@ -46,9 +46,12 @@ class OwnCertificate:
                 self._loaded = self._unless_worse(self._loaded)
         elif self._renewal.has_come():
             try:
-                self._loaded = self._unless_worse(self._read())
+                new = self._unless_worse(self._read())
             except OSError:  # the files are being written
                 self._renewal.look_again()
+            else:  # files that were only copied again must not end the session
+                is_same = (new.ca, new.pair) == (self._loaded.ca, self._loaded.pair)
+                self._loaded = self._loaded if is_same else new
         return self._loaded
 
     def accept(self, used: _Certificate) -> None:

@@ -9,6 +9,7 @@ import grpc
 import pytest
 
 from agent import own_certificate
+from agent.last_certificate import LastCertificate
 from agent.link import LEADER_KEY, Exchange, LinkBroken, LinkDenied, _broken, dial_with, in_words
 from controlplane.edge import caller
 from orb import tls
@@ -265,6 +266,18 @@ def test_the_accepted_certificate_stays_if_the_wrong_files_are_copied(
         assert [one == accepted for one in shown] == [True, wrong != "dated ahead"]
 
     with_server(tmp_path, session, story)
+
+
+def test_files_that_are_copied_again_are_no_renewal(tmp_path: Path) -> None:
+    """A new session would end the open calls of `exec`."""
+    authority, folder = Authority.create("test"), tmp_path / "n1"
+    files = authority.issue(Identity("node", "n1"), folder)
+    own = own_certificate.OwnCertificate(files, "node:n1", LastCertificate(None))
+    first = own.current()
+    files.certificate.copy(tmp_path / "copy").replace(files.certificate)
+    assert own.current() is first
+    authority.issue(Identity("node", "n1"), folder)
+    assert own.current().pair != first.pair
 
 
 def test_a_link_is_outdated_only_once_the_server_accepts_the_new_certificate(
