@@ -40,7 +40,7 @@ from controlplane.state.lost_work import is_awaited
 from controlplane.state.node_names import why_refused
 from controlplane.state.tables import Replica, Service
 from orb.cluster import ServerView, ServiceView, StatusView
-from orb.ids import AppKey, Millis, ServiceKey
+from orb.ids import AppKey, Millis, NodeName, ServiceKey
 from orb.lifecycle import Availability, NodeStatus, ReleaseStatus, TaskState
 from orb.resources import Resources
 from orb.spec import Condition
@@ -278,12 +278,21 @@ def _of_refused_agents(look: Look) -> Iterator[str]:
             "you apply apps with volumes"
         )
     for node in sorted(look.forgotten, key=natural):
-        yield why_refused(look.state, node) or (
-            f"{node} was removed with `orbctl forget`, but its agent still tries to connect: stop "
-            "it, or add the node again with a new certificate by "
-            f"{how_to_return(look.state, node, look.now)}"
-        )
+        yield why_refused(look.state, node) or _of_forgotten(look, node)
     yield from map(_of_twins, look.twins)
+
+
+def _of_forgotten(look: Look, name: NodeName) -> str:
+    if (node := look.state.nodes.get(name)) is not None and node.status is NodeStatus.READY:
+        return (
+            f"an agent has called with the certificate of an earlier node {name} in the last "
+            f"minute: stop it on that former machine. The present {name} is not affected"
+        )
+    return (
+        f"{name} was removed with `orbctl forget`, but its agent still tries to connect: stop it, "
+        "or add the node again with a new certificate by "
+        f"{how_to_return(look.state, name, look.now)}"
+    )
 
 
 def _of_twins(twins: Twins) -> str:

@@ -11,6 +11,7 @@ import pytest
 from agent.network.route_table import RoutesIntake, Table
 from controlplane.dispatcher.foreign_agents import Belonging, Forgotten
 from controlplane.edge import CertificateExpiries
+from controlplane.state import indexes
 from orb.checksums import Checksums
 from orb.clock import SystemClock
 from orb.contents import digest_of
@@ -24,6 +25,7 @@ from orb.wire import to_message
 from orb.work import BoundPort, Report
 from tests.factories import (
     a_grant,
+    a_node,
     a_report,
     a_service_spec,
     a_volume,
@@ -92,6 +94,9 @@ def test_the_agent_of_a_removed_node_ends_its_tasks_and_is_refused(tmp_path: Pat
         asked = control_pb2.GetRequest(kind=control_pb2.KIND_STATUS)
         (problem,) = (await served.control().Get(asked)).status.problems
         assert problem.startswith("n1 was removed with `orbctl forget`, but its agent still tries")
+        indexes.put_node(served.state, a_node("n1"))  # another machine has got the name
+        problems = (await served.control().Get(asked)).status.problems
+        assert any(one.endswith("The present n1 is not affected") for one in problems)
 
     serve(tmp_path, story)
 
