@@ -2,6 +2,7 @@
 
 from collections.abc import Collection, Mapping
 from dataclasses import replace
+from itertools import islice, pairwise
 from typing import Final
 
 from controlplane.state import diffs
@@ -59,6 +60,17 @@ def kept(state: State, good: Release, now: Release, failed: Collection[int] = ()
         before = after
     spec = _with(good.spec, chosen)
     return good.spec if diffs.same(spec, now.spec) else spec
+
+
+def last_other_change(state: State, good: Release | None) -> set[int]:
+    """The newest release since the *good* one that has changed more than numbers, if there is one.
+    Without it, `kept` would take later scaling for a part of that change."""
+    if good is None:
+        return set()
+    known = state.releases[good.app]
+    since = (known[number] for number in sorted(known, reverse=True) if number >= good.number)
+    changed = (new for new, old in pairwise(since) if not same_but_counts(old.spec, new.spec))
+    return {one.number for one in islice(changed, 1)}
 
 
 def taken_from(other: AppSpec, spec: AppSpec, names: Collection[str]) -> AppSpec:

@@ -7,6 +7,7 @@ from typing import Final
 from controlplane.state.drafts import changed
 from controlplane.state.tables import RULES, Release, SpecKey, State
 from orb.contents import FileKind, SecretSpec
+from orb.ids import AppKey
 from orb.spec import AppSpec, ServiceSpec, TaskSpec
 from orb.traffic import TLS_AUTO, TLS_OFF
 
@@ -154,6 +155,17 @@ def outdated(state: State, environment: str, spec: AppSpec) -> Iterator[str]:
             now = "none is stored any more" if stored is None else "another one is stored"
             how = f"`orbctl secret set {secret.stored_name} -e {environment}`"
             yield f"secret {secret.name}: as it was then, but {now}: before the next apply, {how}"
+
+
+def last_undo(state: State, app: AppKey) -> set[int]:
+    """The newest undo by a person, while the app has secrets that are not the stored ones. It shows
+    that storing the same content again must not change the app."""
+    known = state.releases[app]
+    undos = [number for number, one in known.items() if one.restores and not one.automatic]
+    has_former = undos and any(
+        outdated(state, app.environment, known[state.apps[app].release].spec)
+    )
+    return {max(undos)} if has_former else set()
 
 
 def _with_contents(spec: AppSpec, digests: dict[str, str]) -> AppSpec:

@@ -302,6 +302,7 @@ def _forget_old(state: State, key: AppKey) -> None:
         used = untried.ways_back(state, key)
         if state.rules >= KEEPS_POLICIES_RULES:
             used |= releases_in_use(state, key, good) | changed_work.first_notes(state, good)
+            used |= counts.last_other_change(state, good) | externals.last_undo(state, key)
         _, oldest = min((each in used, each) for each in kept if each not in needed)
         blobs.drop_release(state, kept[oldest])
 

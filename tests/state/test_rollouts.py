@@ -529,3 +529,15 @@ def test_the_shares_follow_the_steps_and_are_whole() -> None:
     assert shares.weights(a_state_with(newer, *tasks, third), newer) == {1: 60, 2: 20, 3: 20}
     assert shares.weights(a_state_with(service, *tasks[:3]), service) == {}
     assert TaskId(4) in mixed.tasks
+
+
+def test_a_rollback_keeps_a_scaling_whose_release_is_no_longer_kept() -> None:
+    state = State()
+    for image, status in (("app:v1", S.DONE), ("app:v2", S.ROLLING)):
+        (one,) = (spec := web(image, 5)).services
+        declare(state, replace(spec, services=(replace(one, name="batch"), one)), status=status)
+    do(state, ScaleService(service=WEB, replicas=20))
+    for turn in range(55):
+        do(state, ScaleService(service=WEB._replace(service="batch"), replicas=2 + turn % 2))
+    do(state, RollBack(app=SHOP, number=current(state).number, cause="web/1 failed"))
+    assert [one.replicas for one in current(state).spec.services] == [2, 20]

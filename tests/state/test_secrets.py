@@ -184,14 +184,19 @@ def test_an_app_that_is_scaled_or_restarted_between_two_parts_still_gets_the_sec
     assert do_later(state, change) == Applied(number=2, details=lines)
 
 
-def test_the_same_secret_again_leaves_an_app_that_a_person_returned_to_the_former() -> None:
+@pytest.mark.parametrize("scalings", [1, RELEASES_PER_APP_MAX + 5])
+def test_the_same_secret_again_leaves_an_app_that_a_person_returned_to_the_former(
+    scalings: int,
+) -> None:
     state = State()
     set_pass(state, b"s3cret")
     apply_shop(state, stored=True)
     change = SetSecret(environment="default", name="pass", content=b"better")
     do_later(state, change)
     do_later(state, UndoRelease(app=SHOP, to=1, with_secrets=True))
-    do_later(state, ScaleService(service=WEB, replicas=7))
+    for turn in range(scalings):
+        do_later(state, ScaleService(service=WEB, replicas=7 + turn % 2))
+        finish(state)
 
     assert do_later(state, change) == Applied(changed=False)
 
