@@ -11,12 +11,14 @@ import json
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import Final
 
 from orb.errors import InvalidInput
 
 DEFAULT_HOST: Final = "docker.io"
 """The registry of names without a host."""
+_NAMES_CACHED: Final = 4_096
 LOGIN_PREFIX: Final = "registry/"
 """The prefix of stored secrets with registry credentials, followed by the host. Apps cannot use
 such a secret, because the name contains a slash."""
@@ -82,6 +84,7 @@ def canonical_host(host: str) -> str:
     return _OTHER_NAMES.get(host.lower(), host.lower())
 
 
+@lru_cache(maxsize=_NAMES_CACHED)  # reconcilers ask for each replica
 def full_name(image: str) -> str:
     """The canonical name of the repository: `nginx` is `docker.io/library/nginx`."""
     repository = repository_of(image)

@@ -9,8 +9,8 @@ from collections.abc import Callable
 from itertools import takewhile
 from typing import Final
 
-from orb.data_folders import has_database
-from orb.images import repository_of
+from orb.data_folders import has_database, is_database_image
+from orb.images import full_name
 from orb.spec import Mount, MountKind, TaskSpec
 from orb.volumes import binds_data, keeps_data
 
@@ -24,7 +24,7 @@ def changes_role(now: TaskSpec, had: TaskSpec, other: TaskSpec) -> bool:
 
     A wrong yes keeps a web server down while its worker stops. So only for a known database is any
     other program enough, or one of the variables."""
-    if repository_of(now.container.image) != repository_of(had.container.image):
+    if full_name(now.container.image) != full_name(had.container.image):
         return True
     is_database = any(has_database(now, one.source, one.target) for one in now.container.mounts)
     if _program(now) != _program(had):
@@ -69,12 +69,12 @@ def _may_run_the_same(spec: TaskSpec, other: TaskSpec) -> bool:
     """Whether their commands are alike up to the first flag: a built image has the name of its
     service. The default command of a common image, from any registry, can be anything."""
     mine, its = _words(spec), _words(other)
-    names = {repository_of(one.container.image).rpartition("/")[2] for one in (spec, other)}
+    names = {full_name(one.container.image).rpartition("/")[2] for one in (spec, other)}
     return mine == its or (len(names) == 1 and not (mine and its))
 
 
 def _program(spec: TaskSpec) -> tuple[object, ...]:
-    return repository_of(spec.container.image), spec.container.entrypoint, _words(spec)
+    return full_name(spec.container.image), spec.container.entrypoint, _words(spec)
 
 
 def _words(spec: TaskSpec) -> tuple[str, ...]:
@@ -84,8 +84,10 @@ def _words(spec: TaskSpec) -> tuple[str, ...]:
 
 
 def _command(spec: TaskSpec) -> tuple[str, tuple[str, ...] | None, tuple[str, ...] | None]:
-    container = spec.container
-    return repository_of(container.image), container.entrypoint, container.command
+    """A known database is the same program from any registry."""
+    container, name = spec.container, full_name(spec.container.image)
+    image = name.rpartition("/")[2] if is_database_image(name) else name
+    return image, container.entrypoint, container.command
 
 
 def _written(spec: TaskSpec) -> list[Mount]:

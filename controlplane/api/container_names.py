@@ -38,7 +38,9 @@ def _shared(spec: AppSpec) -> Iterator[tuple[str, str, str]]:
         name, has_data = plain(container.container_name), _is_database(one.task) or one.is_stateful
         if not name or not has_data or is_off(one) or container.networking.mode:
             continue
-        for network in container.networks or (DEFAULT_NETWORK,):
+        outside = {each.name: each.outside for each in container.networking.networks}
+        for key in container.networks or (DEFAULT_NETWORK,):
+            network = f"name: {outside[key]}" if outside.get(key) else key
             first, task = holders.setdefault((name, network), (one.name, one.task))
             is_split = _is_database(task) or set(data_of(task)) != set(data_of(one.task))
             if first != one.name and is_split:

@@ -13,7 +13,7 @@ from controlplane.state.former_folders import contents_of, covered, without_name
 from controlplane.state.tables import Service, State
 from orb.data_folders import database_folders, database_mounts, written_folders
 from orb.ids import AppKey, ServiceKey
-from orb.images import repository_of
+from orb.images import full_name
 from orb.same_storage import is_in_memory, is_same_storage
 from orb.spec import AppSpec, Mount, MountKind, ServiceSpec, TaskSpec
 from orb.volumes import keeps_data
@@ -90,7 +90,7 @@ def _paths(task: TaskSpec) -> list[str]:
 def _image(task: TaskSpec) -> list[str]:
     """None for a client of the database: it mounts nothing, or only reads."""
     writes = any(not one.read_only for one in task.container.mounts)
-    return [repository_of(task.container.image)] if writes else []
+    return [full_name(task.container.image)] if writes else []
 
 
 def _with_command(marks: Callable[[TaskSpec], list[str]]) -> Callable[[TaskSpec], list[str]]:
@@ -99,7 +99,7 @@ def _with_command(marks: Callable[[TaskSpec], list[str]]) -> Callable[[TaskSpec]
 
 def _program(task: TaskSpec) -> tuple[object, ...]:
     """Its image and what it runs. Options such as `postgres -c fsync=on` do not count."""
-    container, image = task.container, repository_of(task.container.image)
+    container, image = task.container, full_name(task.container.image)
     words = container.command or ()
     is_server = not words or words[0].startswith(("-", image.rpartition("/")[2]))
     return image, container.entrypoint, () if is_server else words
@@ -109,7 +109,7 @@ _LIKENESSES: Final = (
     _with_command(lambda task: [f"{one} {_pgdata(task)}" for one in _storage_and_paths(task)]),
     *map(_with_command, (_storage_and_paths, _storage, _paths)),
     *(_storage_and_paths, _storage, _paths, _image),
-    _with_command(lambda task: [repository_of(task.container.image)]),
+    _with_command(lambda task: [full_name(task.container.image)]),
 )
 
 
@@ -158,7 +158,7 @@ def _redis_folder(task: TaskSpec) -> str:
     container = task.container
     command = " ".join((*(container.entrypoint or ()), *(container.command or ())))
     named = _DIR.findall(command)
-    if not _REDIS.search(repository_of(container.image)) or (".conf" in command and not named):
+    if not _REDIS.search(full_name(container.image)) or (".conf" in command and not named):
         return ""
     if "$" in "".join(named) or ("-cli" in command and "-server" not in command):
         return ""

@@ -12,7 +12,7 @@ from controlplane.state.tables import State
 from orb.data_folders import runs_alone
 from orb.errors import Conflict
 from orb.ids import AppKey, ServiceKey
-from orb.images import repository_of
+from orb.images import full_name
 from orb.same_storage import place_of, respelled
 from orb.spec import AppSpec, Mount, MountKind, ServiceSpec
 from orb.volumes import keeps_data
@@ -44,7 +44,7 @@ def _needs_it_alone(service: ServiceSpec) -> bool:
 
 def _taken(old: ServiceSpec, new: ServiceSpec) -> Iterator[tuple[Mount, Mount]]:
     """The mounts of both, if *new* looks like *old* under another name."""
-    images = {repository_of(one.task.container.image) for one in (old, new)}
+    images = {full_name(one.task.container.image) for one in (old, new)}
     for had, gets in () if new.is_job else respelled(old.task, new.task):
         if keeps_data(had.target) and (had.target == gets.target or len(images) == 1):
             yield had, gets

@@ -12,7 +12,7 @@ from itertools import takewhile
 from typing import Final
 
 from controlplane.state.diffs import by_name
-from orb.images import repository_of
+from orb.images import full_name
 from orb.spec import AppSpec, Condition, MountKind, ServiceSpec, TaskSpec
 from orb.work import written_paths
 
@@ -115,7 +115,7 @@ def _family(app: str, service: str, spec: TaskSpec) -> str:
 
 
 def _repository(spec: TaskSpec) -> str:
-    return repository_of(spec.container.image)
+    return full_name(spec.container.image)
 
 
 def _check(spec: TaskSpec) -> tuple[str, ...]:

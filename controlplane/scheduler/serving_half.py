@@ -17,7 +17,7 @@ from controlplane.state.former_revisions import is_outgoing
 from controlplane.state.last_tasks import last_placed
 from controlplane.state.tables import Service, State, Task
 from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey, TaskId
-from orb.images import repository_of
+from orb.images import full_name
 from orb.lifecycle import NodeStatus, TaskState
 from orb.mentions import aliases_in, plain
 
@@ -204,7 +204,7 @@ def _addresses(service: Service) -> Iterator[tuple[int, str] | str]:
 
 
 def _image(service: Service) -> str:
-    return repository_of(service.spec.task.container.image)
+    return full_name(service.spec.task.container.image)
 
 
 def _with_leaders(state: State, tasks: Iterable[TaskId]) -> set[TaskId]:

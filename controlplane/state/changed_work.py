@@ -12,6 +12,7 @@ from controlplane.state.tables import Release, Service, State
 from orb.colocation import joined_by
 from orb.combined_specs import limited, needed_by
 from orb.ids import ServiceKey
+from orb.images import is_same_name
 from orb.spec import AppSpec, ContainerSpec, RestartCondition, ServiceSpec, TaskSpec
 
 RUNS_ONCE_RULES: Final = 3
@@ -146,4 +147,5 @@ def _is_other_build(old: ContainerSpec, new: ContainerSpec) -> bool:
     """Whether another image does the same work. It then belongs to a version of the app, as a
     migration does, or a step that copies the files of a site."""
     was, now = ((one.entrypoint, one.command, one.environment, one.mounts) for one in (old, new))
-    return (old.image, old.image_digest) != (new.image, new.image_digest) and was == now
+    pins = {one.image_digest.rpartition("@")[2] for one in (old, new)}
+    return not (len(pins) == 1 and is_same_name(old.image, new.image)) and was == now

@@ -7,6 +7,7 @@ import pytest
 from controlplane.api.checks import check_declared, check_scale, check_undo
 from controlplane.api.container_names import check_container_names
 from controlplane.state.commands import ApplyApp, ScaleService, UndoRelease
+from orb.container import Networking, NetworkSpec
 from orb.errors import Conflict
 from orb.ids import AppKey, ServiceKey
 from orb.v1 import control_pb2 as pb
@@ -95,3 +96,14 @@ async def test_an_undo_does_not_bring_one_back_beside_its_successor():
         toy.apply_app(one)
     with pytest.raises(Conflict, match=REFUSAL):
         await check_undo(toy.state, UndoRelease(app=SHOP, services=("a",), to=1))
+
+
+def test_two_keys_of_one_network_do_not_separate_them():
+    def on(key, service):
+        networking = Networking(networks=(NetworkSpec(name=key, outside_name="common"),))
+        container = replace(service.task.container, networks=(key,), networking=networking)
+        return replace(service, task=replace(service.task, container=container))
+
+    spec = an_app_spec(on("a", named("db", "one")), on("b", named("copy", "two")))
+    with pytest.raises(Conflict, match="copy and db have the container_name"):
+        check_container_names(Real(nodes=1).state, AppKey("default", "shop"), spec)

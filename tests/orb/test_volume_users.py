@@ -39,6 +39,9 @@ redis = partial(runs, image="redis:7")
         (runs(AS="web", DEBUG="1"), runs(AS="web"), runs(AS="work"), False),
         (runs(AS="web"), runs(AS="web", QUEUE="q"), runs(AS="work", QUEUE="q"), False),
         (runs(), runs(AS="primary"), runs(AS="primary"), True),
+        (runs("web"), runs("web", image="docker.io/library/app:1"), runs("work"), False),
+        (runs(), runs(AS="main"), runs(AS="main", image="index.docker.io/library/app:1"), True),
+        (redis(), redis(AS="main"), runs(AS="main", image="mirror.test/library/redis:7"), True),
     ],
 )
 def test_a_change_of_role(had: TaskSpec, now: TaskSpec, other: TaskSpec, *, expected: bool) -> None:
