@@ -113,6 +113,14 @@ def test_so_does_the_same_work_of_a_former_image(build):
     assert images(shop) == {"seed": "app:v1", "web": "app:v1"}
 
 
+def test_the_full_name_of_its_image_is_no_other_build():
+    respelled = restoring(SEED, "may", image="docker.io/library/app:v1")
+    shop = Shop([restoring(SEED, "may"), WEB], [respelled, WEB])
+    shop.do(UndoRelease(app=SHOP))
+    shop.run(120)
+    assert shop.restored == ["may", "may"]
+
+
 @pytest.mark.parametrize("tool", [SEED, RETRIED])
 @pytest.mark.parametrize("after", ["typo", "june"])
 def test_a_worker_returns(tool, after):
