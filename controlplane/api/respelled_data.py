@@ -1,35 +1,115 @@
-"""Refuses a release that passes data to another service, and mounts it there in another way.
+"""Refuses a release that mounts a folder or share in another way, if the cluster would lose it.
 
 The cluster knows data by the key or name of its volume, or by the path of its bind. It would start
-the new service beside the old one, or on a node whose folder is empty.
+a renamed service beside the old one, or on a node whose folder is empty.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
+from typing import NamedTuple
 
+from controlplane.state import homes, same_folders
 from controlplane.state.diffs import by_name
 from controlplane.state.former_revisions import is_off
 from controlplane.state.tables import State
 from orb.data_folders import runs_alone
 from orb.errors import Conflict
-from orb.ids import AppKey, ServiceKey
+from orb.ids import AppKey, ReplicaKey, ServiceKey
 from orb.images import full_name
+from orb.lifecycle import ReleaseStatus
 from orb.same_storage import place_of, respelled
-from orb.spec import AppSpec, Mount, MountKind, ServiceSpec
+from orb.spec import AppSpec, Mount, MountKind, ServiceSpec, TaskSpec
 from orb.volumes import keeps_data
 
 
 def check_respelled_data(state: State, app: AppKey, spec: AppSpec) -> None:
-    """Raises Conflict if a service takes over a folder or share under another key or kind."""
+    """Raises Conflict if a service takes over a folder or share under another key or kind. Until a
+    release is done, the services that it has removed may still run, or return in a rollback."""
     names = state.services_of_app.get(app, ())
     now = {name: state.services[ServiceKey(*app, name)].spec for name in names}
+    _check_common_volumes(state, app, spec)
+    for one in _handovers(now, spec):
+        raise Conflict(one.why, remedy=one.two_releases)
+    for former in _may_return(state, app):
+        for one in _handovers(by_name(former), spec):
+            has = now.get(one.new)
+            if has is None or any(new == one.gets for _, new in respelled(has.task, one.task)):
+                remedy = f"wait until the release that has replaced {one.old} is done"
+                raise Conflict(one.why, remedy=remedy if has else one.two_releases)
+
+
+def _check_common_volumes(state: State, app: AppKey, spec: AppSpec) -> None:
+    """Raises Conflict if services with folders on different nodes would share a local volume."""
+    now = [state.services[ServiceKey(*app, name)] for name in state.services_of_app.get(app, ())]
+    stays = [one for one in same_folders.found(state, now, spec) if one.replica.number == 1]
+    if not stays:
+        return
+    nodes = {one.key.service: homes.data_home(state, ReplicaKey(*one.key, 1)) for one in now}
+    nodes |= {one.replica.service: None if one.may_follow else one.node for one in stays}
     wanted = by_name(spec)
-    for old in now.values():
-        left = _places(old) - _places(wanted.get(old.name))
-        for new in spec.services if left and _needs_it_alone(old) else ():
-            gained = left & _places(new) - _places(now.get(new.name))
+    for own in (wanted[one.replica.service] for one in stays if not one.may_follow):
+        for other in (one for one in spec.services if not one.is_global):
+            here, there = nodes[own.name], nodes.get(other.name)
+            common = sorted({*own.task.local_volumes} & {*other.task.local_volumes})
+            if common and there not in {None, here}:
+                raise Conflict(
+                    f"{own.name} and {other.name} would share the volume {common[0]} and so run "
+                    f"on one node, but their data is on {here} and {there}",
+                    remedy=f"mount the folder of {common[0]} as a bind, or with one key for each",
+                )
+
+
+class _Handover(NamedTuple):
+    """The service *new* with this *task* gets what *old* has had."""
+
+    old: str
+    new: str
+    task: TaskSpec
+    had: Mount
+    gets: Mount
+
+    @property
+    def why(self) -> str:
+        return (
+            f"{self.new} takes over {place_of(self.had)} from {self.old}, but as "
+            f"{_spelling(self.gets)} instead of {_spelling(self.had)}: it could start beside "
+            f"{self.old}, or on a node without the data"
+        )
+
+    @property
+    def two_releases(self) -> str:
+        """A renamed service finds the node of a volume, but not that of a bind."""
+        first, then = f"give {self.new} {_spelling(self.had)}", "change its mount"
+        if self.had.kind is MountKind.BIND:
+            first, then = f"give {self.old} {_spelling(self.gets)}", f"replace it by {self.new}"
+        return f"make two releases: first {first}; when that is done, {then}"
+
+
+def _may_return(state: State, app: AppKey) -> Iterator[AppSpec]:
+    """The last good release and the later ones, while the current one is not done."""
+    kept = state.releases.get(app, {})
+    for number in sorted(kept, reverse=True):
+        if number != state.apps[app].release:
+            yield kept[number].spec
+        if kept[number].status is ReleaseStatus.DONE:
+            return
+
+
+def _handovers(before: Mapping[str, ServiceSpec], spec: AppSpec) -> Iterator[_Handover]:
+    wanted = by_name(spec)
+    for old in filter(_needs_it_alone, before.values()):
+        left = (_places(old) | _places_on_nodes(old)) - _places(wanted.get(old.name))
+        for new in (one for one in spec.services if one.name != old.name) if left else ():
+            gained = left & _places(new) - _places(before.get(new.name))
             for had, gets in _taken(old, new) if gained else ():
                 if place_of(gets) in gained:
-                    raise _refusal(old.name, new.name, had, gets)
+                    yield _Handover(old.name, new.name, new.task, had, gets)
+
+
+def _places_on_nodes(service: ServiceSpec) -> set[str]:
+    """Those of its places that are only on one node; they count also if it has no replicas."""
+    mounts = service.task.container.mounts
+    local = (one for one in mounts if one.is_local or one.kind is MountKind.BIND)
+    return {place_of(one) for one in local if not one.read_only} - {""}
 
 
 def _places(service: ServiceSpec | None) -> set[str]:
@@ -48,14 +128,6 @@ def _taken(old: ServiceSpec, new: ServiceSpec) -> Iterator[tuple[Mount, Mount]]:
     for had, gets in () if new.is_job else respelled(old.task, new.task):
         if keeps_data(had.target) and (had.target == gets.target or len(images) == 1):
             yield had, gets
-
-
-def _refusal(old: str, new: str, had: Mount, gets: Mount) -> Conflict:
-    return Conflict(
-        f"{new} takes over {place_of(had)} from {old}, but as {_spelling(gets)} instead of "
-        f"{_spelling(had)}: it could start beside {old}, or on a node without the data",
-        remedy=f"make two releases: first give {new} {_spelling(had)}, then change its mount",
-    )
 
 
 def _spelling(mount: Mount) -> str:

@@ -339,7 +339,7 @@ def _take_effect(
     changed_work.remember(state, made, completed)
     unused_folders.note_changed(state, key, before)
     last_uses.drop_empty_homes(state, before)
-    stays = same_folders.found(state, before)
+    stays = same_folders.found(state, before, made.spec)
     own_copies.pass_on(state, key, before)
     homes.leave(state, before)
     return_to_volumes(state, before)

@@ -104,8 +104,75 @@ def test_the_refusal_says_what_helps():
         "store takes over /srv/db from db, but as the volume a with the name files instead of a "
         "bind: it could start beside db, or on a node without the data"
     )
-    assert (
-        caught.value.remedy == "make two releases: first give store a bind, then change its mount"
+    assert caught.value.remedy == (
+        "make two releases: first give db the volume a with the name files; when that is done, "
+        "replace it by store"
+    )
+
+
+@pytest.mark.parametrize(("old", "new"), PAIRS)
+def test_the_two_releases_of_the_remedy_keep_the_node(old, new):
+    toy = on_last_node(redis(old))
+    for step in (redis(new) if old is BIND else redis(old, "store"), redis(new, "store")):
+        check_respelled_data(toy.state, SHOP, an_app_spec(step))
+        release(toy, step)
+    assert toy.where("store/1") == ["n3"]
+
+
+@pytest.mark.parametrize(("old", "new"), [(LOCAL[1], BIND), SHARED])
+def test_the_second_release_waits_until_the_rename_is_done(old, new):
+    toy = on_last_node(redis(old))
+    toy.apply_app(redis(old, "store"))
+    check_respelled_data(toy.state, SHOP, an_app_spec(redis(old, "store", "redis:9")))
+    with pytest.raises(Conflict) as caught:
+        check_respelled_data(toy.state, SHOP, an_app_spec(redis(new, "store")))
+    assert caught.value.remedy == "wait until the release that has replaced db is done"
+
+
+def test_a_service_without_replicas_counts_only_with_a_folder():
+    toy = on_last_node(redis(SHARED[0], replicas=0))
+    check_respelled_data(toy.state, SHOP, an_app_spec(redis(SHARED[1], "store")))
+    release(toy, redis(BIND, replicas=0))
+    with pytest.raises(Conflict, match="store takes over /srv/db from db"):
+        check_respelled_data(toy.state, SHOP, an_app_spec(redis(LOCAL[1], "store")))
+
+
+def test_any_service_finds_its_folder_after_it_was_changed_at_0():
+    toy = on_last_node(redis(LOCAL[1], image="app:1"))
+    for mount, replicas in ((LOCAL[1], 0), (BIND, 0), (BIND, 1)):
+        release(toy, redis(mount, image="app:1", replicas=replicas))
+    assert toy.where("db/1") == ["n3"]
+
+
+@pytest.mark.parametrize("is_read_only", [True, False])
+@pytest.mark.parametrize("fails", [True, False])
+def test_a_common_folder_takes_no_database_from_its_own(is_read_only, fails):
+    def database(name, kind, *constraints):
+        mounts = [
+            volume(key, {**FOLDER, "device": f"/srv/{key}"})
+            if kind == "volumes"
+            else replace(BIND, source=f"/srv/{key}")
+            for key in (name, "common")
+        ]
+        mounts[1] = replace(mounts[1], target="/backups", read_only=is_read_only)
+        spec = a_service_spec(name, replicas=1, image="redis:8", mounts=tuple(mounts))
+        return replace(spec, task=replace(spec.task, placement=Placement(constraints=constraints)))
+
+    toy = Real(nodes=3)
+    release(
+        toy, database("a", "binds", "node.name == n1"), database("b", "binds", "node.name == n3")
+    )
+    toy.behaviour = lambda task: failed(task) if fails and task.revision == 2 else None
+    both = [database(name, "volumes") for name in "ab"]
+    with pytest.raises(Conflict, match=r"a and b would share the volume common .* on n1 and n3"):
+        check_respelled_data(toy.state, SHOP, an_app_spec(*both))
+    release(toy, *both)  # a rollback is not checked
+    toy.run(700, 5_000)
+    placed = {(task.replica.service, task.node) for task in toy.state.tasks.values() if task.node}
+    assert (placed, toy.where("a/1"), toy.where("b/1")) == (
+        {("a", "n1"), ("b", "n3")},
+        ["n1"],
+        ["n3"],
     )
 
 
