@@ -77,11 +77,8 @@ class _Handover(NamedTuple):
 
     @property
     def two_releases(self) -> str:
-        """A renamed service finds the node of a volume, but not that of a bind."""
-        first, then = f"give {self.new} {_spelling(self.had)}", "change its mount"
-        if self.had.kind is MountKind.BIND:
-            first, then = f"give {self.old} {_spelling(self.gets)}", f"replace it by {self.new}"
-        return f"make two releases: first {first}; when that is done, {then}"
+        first = f"first give {self.new} {_spelling(self.had)}"
+        return f"make two releases: {first}; when that is done, change its mount"
 
 
 def _may_return(state: State, app: AppKey) -> Iterator[AppSpec]:

@@ -51,13 +51,18 @@ def _records(state: State, services: Sequence[Service]) -> Iterator[tuple[NodeNa
 
 
 def _of_replica(state: State, replica: Replica) -> Iterator[tuple[NodeName, str]]:
+    word = folders_key(replica.key)
+    return ((node, f"{word} {path}") for node, path in own_copies(state, replica))
+
+
+def own_copies(state: State, replica: Replica) -> Iterator[tuple[NodeName, str]]:
     """Its own copies. The release that removes it may also take the bind away, and be undone."""
     node, service = bound_paths.node_with_copies(state, replica), state.services[replica.key.owner]
     node = replica.returns_to if replica.returns_to in state.nodes else node
     if node is not None and node in state.nodes:
         specs = (service.spec.task, *map(state.spec_of, state.tasks_in(replica.key)))
         paths = {path for spec in specs for path in bound_paths.own_paths(state, replica, spec)}
-        yield from ((node, f"{folders_key(replica.key)} {path}") for path in sorted(paths))
+        yield from ((node, path) for path in sorted(paths))
 
 
 def _of_service(
@@ -80,6 +85,11 @@ def remember_removed(state: State, replicas: Sequence[Replica]) -> None:
         records += _of_service(service, name, _folders_so_far(state, replica))
     whole = (ReplicaKey(*service, WHOLE_SERVICE) for service in had)
     _forget(state, {*map(folders_key, (*whole, *(one.key for one in replicas)))})
+    store(state, records)
+
+
+def store(state: State, records: Iterable[tuple[NodeName, str]]) -> None:
+    """Add records to their nodes, as those that the limit drops first."""
     left: dict[NodeName, list[str]] = {}
     for name, record in records:
         left.setdefault(name, []).append(record)

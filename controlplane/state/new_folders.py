@@ -3,7 +3,7 @@
 from collections.abc import Collection, Iterator, Mapping
 from typing import Final
 
-from controlplane.state import bound_paths, diffs, left_folders
+from controlplane.state import bound_paths, diffs, left_folders, renamed_folders
 from controlplane.state.left_data import copies_of_app
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Replica, State
@@ -126,6 +126,8 @@ def of_renamed(state: State, app: AppKey, spec: AppSpec) -> Iterator[str]:
         paths = {path for one in tied for path in bound_paths.own_paths(state, one, old.task)}
         for new in added if paths else ():
             shared = paths.intersection(one.source for one in new.task.container.mounts)
+            if all(one.bound and nodes.suits(new.task.placement, one.bound) for one in tied):
+                shared -= renamed_folders.inherited(state, old, new)
             if shared and not _is_led(tied, old, new, nodes):
                 yield _another_copy(new, shared, {one.key: one.bound for one in tied})
     if not names:

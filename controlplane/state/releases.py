@@ -30,6 +30,7 @@ from controlplane.state import (
     release_tasks,
     removed_nodes,
     removed_work,
+    renamed_folders,
     replicas,
     same_folders,
     scaling,
@@ -326,12 +327,16 @@ def _take_effect(
     own_copies.note(state, before)
     awaited = removed_nodes.volumes_awaited(state, (s for s in before if s.spec.name not in wanted))
     heirs = [n for n in wanted if origin.automatic or ServiceKey(*key, n) not in state.services]
-    names = (old.key.service for old in before)
+    names, renamed = (
+        (old.key.service for old in before),
+        renamed_folders.found(state, before, made.spec),
+    )
     _remove(state, stamp, made, (one for one in names if one not in wanted and one not in going))
     specs = scaling.all_in_force(state, key, (*made.spec.services, *going.values()))
     if state.apps[key].created_at != stamp.now:
         keys = (ServiceKey(*key, name) for name in specs)
         left_folders.forget_late(state, (one for one in keys if one not in state.services))
+    left_folders.store(state, renamed)
     tasks.note_return(state, specs.values(), key)
     for name, one in specs.items():
         put(state, stamp, made, one, _RESTORED if name in going else origin)

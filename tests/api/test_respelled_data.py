@@ -105,15 +105,14 @@ def test_the_refusal_says_what_helps():
         "bind: it could start beside db, or on a node without the data"
     )
     assert caught.value.remedy == (
-        "make two releases: first give db the volume a with the name files; when that is done, "
-        "replace it by store"
+        "make two releases: first give store a bind; when that is done, change its mount"
     )
 
 
 @pytest.mark.parametrize(("old", "new"), PAIRS)
 def test_the_two_releases_of_the_remedy_keep_the_node(old, new):
     toy = on_last_node(redis(old))
-    for step in (redis(new) if old is BIND else redis(old, "store"), redis(new, "store")):
+    for step in (redis(old, "store"), redis(new, "store")):
         check_respelled_data(toy.state, SHOP, an_app_spec(step))
         release(toy, step)
     assert toy.where("store/1") == ["n3"]
