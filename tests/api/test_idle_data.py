@@ -96,13 +96,17 @@ def test_a_silent_node_names_it_without_a_drain() -> None:
         [db(NAMED)],
         [db(replace(FILES, source="/srv/pg17"))],
         [OFF, db(replicas=0)],
-        [OFF, replace(STORE, replicas=0)],
-        [replace(STORE, replicas=0)],
         [OFF, replace(STORE, replicas=0), on("n2", STORE)],
     ],
 )
 def test_the_folder_that_a_release_takes_from_a_database(later: list[ServiceSpec]) -> None:
     assert named_by_drains(after(db(FILES), *later, nodes=2)) == {"n1": FORMER}
+
+
+@pytest.mark.parametrize("before", [[], [OFF]])
+def test_that_of_a_renamed_database_by_its_new_name(before: list[ServiceSpec]) -> None:
+    toy = after(db(FILES), *before, replace(STORE, replicas=0), nodes=2)
+    assert named_by_drains(toy) == {"n1": ("shop.store",)}
 
 
 @pytest.mark.parametrize("first", [3, 1])
