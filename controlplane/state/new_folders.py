@@ -7,7 +7,7 @@ from controlplane.state import bound_paths, diffs, left_folders, renamed_folders
 from controlplane.state.left_data import copies_of_app
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Replica, State
-from orb.data_folders import database_folders, database_volumes
+from orb.data_folders import database_folders, database_volumes, written_folders
 from orb.host_paths import is_a_file, is_everywhere
 from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey
 from orb.same_storage import respelled
@@ -119,6 +119,7 @@ def of_renamed(state: State, app: AppKey, spec: AppSpec) -> Iterator[str]:
     names, wanted = state.services_of_app.get(app, ()), diffs.by_name(spec)
     added = [one for one in spec.services if one.name not in names and not one.is_global]
     nodes = Suitability(state.nodes)
+    led = {(one.old, one.new) for one in renamed_folders.found(state, app, spec)}
     for name in (each for each in names if added and each not in wanted):
         old = state.services[ServiceKey(*app, name)].spec
         replicas = state.replicas_in(ServiceKey(*app, name))[: old.replicas]
@@ -126,8 +127,8 @@ def of_renamed(state: State, app: AppKey, spec: AppSpec) -> Iterator[str]:
         paths = {path for one in tied for path in bound_paths.own_paths(state, one, old.task)}
         for new in added if paths else ():
             shared = paths.intersection(one.source for one in new.task.container.mounts)
-            if all(one.bound and nodes.suits(new.task.placement, one.bound) for one in tied):
-                shared -= renamed_folders.inherited(state, old, new)
+            if all((one.key, new.name) in led for one in tied):
+                shared -= written_folders(new.task)
             if shared and not _is_led(tied, old, new, nodes):
                 yield _another_copy(new, shared, {one.key: one.bound for one in tied})
     if not names:

@@ -327,10 +327,8 @@ def _take_effect(
     own_copies.note(state, before)
     awaited = removed_nodes.volumes_awaited(state, (s for s in before if s.spec.name not in wanted))
     heirs = [n for n in wanted if origin.automatic or ServiceKey(*key, n) not in state.services]
-    names, renamed = (
-        (old.key.service for old in before),
-        renamed_folders.found(state, before, made.spec),
-    )
+    names = (old.key.service for old in before)
+    renamed = [one.record for one in renamed_folders.found(state, key, made.spec)]
     _remove(state, stamp, made, (one for one in names if one not in wanted and one not in going))
     specs = scaling.all_in_force(state, key, (*made.spec.services, *going.values()))
     if state.apps[key].created_at != stamp.now:

@@ -4,11 +4,14 @@ from dataclasses import replace
 
 import pytest
 
-from controlplane.state.commands import UndoRelease
+from controlplane.api.successors import check_successors
+from controlplane.state.commands import ApplyApp, UndoRelease
 from controlplane.state.sole_writers import database_node
+from orb.errors import Conflict
 from orb.lifecycle import Availability
-from orb.spec import Placement, UpdateConfig, UpdateOrder
+from orb.spec import Mode, Placement, UpdateConfig, UpdateOrder
 from tests.api.test_respelled_data import BIND, on_last_node, redis, release
+from tests.factories import a_service_spec, a_volume, an_app_spec
 from tests.reconcilers.rejoin_histories import SHOP
 from tests.reconcilers.settling import failed
 
@@ -61,3 +64,58 @@ def test_a_constraint_leads_it_elsewhere_with_a_warning():
     (warning,) = release(toy, replace(new, task=replace(new.task, placement=placement)))
     assert "store may start with another copy of /srv/db than db had (db/1 on n3)" in warning
     assert toy.where("store/1") == ["n2"]
+
+
+def test_it_is_refused_while_its_node_is_cordoned():
+    toy = on_last_node(redis(BIND))
+    toy.set_availability("n3", Availability.CORDONED)
+    with pytest.raises(Conflict) as caught:
+        check_successors(toy.state, SHOP, an_app_spec(redis(BIND, "store")))
+    assert caught.value.message == (
+        "db would stop, and store, which takes over from it, could not start: /srv/db is on n3, "
+        "which takes no new services"
+    )
+    assert caught.value.remedy.startswith("`orbctl uncordon n3` first; ")
+
+
+@pytest.mark.parametrize(
+    ("image", "warned"), [("backup:1", ["other"]), ("redis:8", ["db", "other"])]
+)
+def test_another_removed_writer_does_not_lead_it_to_its_copy(image, warned):
+    other = redis(BIND, "other", image, update=STOP_FIRST)
+    placement = Placement(constraints=("node.name == n1",))
+    toy = on_last_node(redis(BIND))
+    release(toy, redis(BIND), replace(other, task=replace(other.task, placement=placement)))
+    warnings = release(toy, redis(BIND, "store"))
+    assert sorted(one.partition(" than ")[2].split()[0] for one in warnings) == warned
+    assert "db" in warned or toy.where("store/1") == ["n3"]
+
+
+@pytest.mark.parametrize("more", [replace(BIND, source="/srv/logs"), a_volume()])
+def test_the_warning_stays_if_it_gets_other_data_too(more):
+    mounts = (BIND, replace(more, target="/more"))
+    store = a_service_spec("store", replicas=1, image="redis:8", mounts=mounts)
+    warnings = release(on_last_node(redis(BIND)), store)
+    assert any("store may start with another copy of /srv/db" in one for one in warnings)
+
+
+def test_one_that_starts_first_only_gets_a_warning():
+    toy = on_last_node(redis(BIND, image="wiki:1", update=STOP_FIRST))
+    toy.do(ApplyApp(environment="default", spec=an_app_spec(redis(BIND, image="wiki:1"))))
+    (warning,) = release(toy, redis(BIND, "store", "wiki:1"))
+    assert "store may start with another copy of /srv/db" in warning
+
+
+@pytest.mark.parametrize("modes", [(Mode.REPLICATED, Mode.GLOBAL), (Mode.GLOBAL, Mode.REPLICATED)])
+def test_another_mode_needs_a_release_of_its_own(modes):
+    def database(name, mode):
+        spec, only = redis(BIND, name, mode=mode), ("node.name == n3",) * (mode is Mode.GLOBAL)
+        return replace(spec, task=replace(spec.task, placement=Placement(constraints=only)))
+
+    toy = on_last_node(database("db", modes[0]))
+    with pytest.raises(Conflict, match="store takes over the folder of db with another `mode`"):
+        check_successors(toy.state, SHOP, an_app_spec(database("store", modes[1])))
+    for mode in modes:
+        check_successors(toy.state, SHOP, an_app_spec(database("store", mode)))
+        release(toy, database("store", mode))
+    assert toy.where("store/1") == ["n3"]

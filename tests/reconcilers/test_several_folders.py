@@ -235,7 +235,7 @@ ANOTHER_COPY = (
 @pytest.mark.parametrize(
     ("before", "after", "on", "expected"),
     [
-        (DATA, DATA, "", []),
+        (DATA, DATA, "", [ANOTHER_COPY]),
         (DATA, READ_ONLY, "", [ANOTHER_COPY]),
         (DATA, DATA, "n2", [ANOTHER_COPY]),
         (DATA, DATA, "n3", []),
@@ -243,7 +243,7 @@ ANOTHER_COPY = (
         (READ_ONLY, READ_ONLY, "", []),
     ],
 )
-def test_a_rename_warns_unless_the_service_is_led_to_its_copy(
+def test_a_rename_warns_if_nodes_have_separate_copies(
     before: Mount, after: Mount, on: str, expected: list[str]
 ) -> None:
     placement = Placement(constraints=(f"node.name == {on}",) if on else ())
@@ -251,13 +251,6 @@ def test_a_rename_warns_unless_the_service_is_led_to_its_copy(
     answer = with_a_former_copy(before).do(ApplyApp(environment="default", spec=an_app_spec(store)))
     assert isinstance(answer, Applied)
     assert [line for line in answer.details if line.startswith("warning")] == expected
-
-
-def test_a_renamed_service_gets_its_copy_only_if_it_stops_first() -> None:
-    store, toy = a_service_spec("store", replicas=1, mounts=(DATA,)), with_a_former_copy(DATA)
-    assert (release(toy, store), toy.where("store/1")) == (ReleaseStatus.DONE, ["n3"])
-    answer = toy.do(ApplyApp(environment="default", spec=an_app_spec(replace(store, name="site"))))
-    assert answer.details[-1].startswith("warning: site may start with another copy of /srv/data")
 
 
 def created(toy: Real) -> list[str]:
