@@ -20,6 +20,7 @@ from controlplane.api.fixed_homes import check_fixed_homes
 from controlplane.api.kept_writers import check_kept_writers
 from controlplane.api.look import Look
 from controlplane.api.overlaps.judge import check_overlaps
+from controlplane.api.renamed_folders import check_closed_nodes, check_modes
 from controlplane.api.requests import app_named
 from controlplane.api.respelled_data import check_respelled_data
 from controlplane.api.secret_certificates import check_not_expired, check_other_sites
@@ -77,6 +78,8 @@ async def check_declared(
     check_fixed_homes(state, app, command.spec)
     check_kept_writers(state, app, command.spec, request)
     check_successors(state, app, command.spec)
+    check_closed_nodes(state, app, command.spec)
+    check_modes(state, app, command.spec)
     check_respelled_data(state, app, command.spec)
     check_default_ports(state, app, command.spec)
     check_container_names(state, app, command.spec)
@@ -98,7 +101,8 @@ async def check_undo(state: State, command: UndoRelease) -> None:
     check_volumes(state, command.app, found.spec)
     check_overlaps(state, command.app, found.spec, only_volumes=True)
     check_successors(state, command.app, found.spec)
-    check_respelled_data(state, command.app, found.spec)
+    check_closed_nodes(state, command.app, found.spec)
+    _check_steps_of_undo(state, command.app, found.spec)
     check_container_names(state, command.app, found.spec)
     spec = restored.undone_spec(state, command, found)
     for name, content in _new_certificates(state, command.app, spec).items():
@@ -352,3 +356,13 @@ def check_volumes(state: State, app: AppKey, spec: AppSpec) -> None:
             "lets both write to the volume, which destroys the files of a database"
         )
     raise Conflict(found.why if running else f"{found.why}, which is scaled to 0", remedy=remedy)
+
+
+def _check_steps_of_undo(state: State, app: AppKey, spec: AppSpec) -> None:
+    """Raises Conflict if an undo combines changes that need separate releases."""
+    try:
+        check_modes(state, app, spec)
+        check_respelled_data(state, app, spec)
+    except Conflict as error:
+        remedy = "go back in steps: name a later release first, and wait until each undo is done"
+        raise Conflict(error.message, remedy=remedy) from error

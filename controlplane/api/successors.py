@@ -10,7 +10,6 @@ from functools import cache
 from controlplane.api.look import option_for
 from controlplane.api.successor_places import Places
 from controlplane.routing.sleepers import wakes
-from controlplane.state import renamed_folders
 from controlplane.state.cordons import keeps_data_users
 from controlplane.state.diffs import by_name
 from controlplane.state.exclusive import successors
@@ -19,10 +18,9 @@ from controlplane.state.kept_databases import may_be_kept
 from controlplane.state.releases import current
 from controlplane.state.scaling import TURNED_OFF
 from controlplane.state.tables import Node, Service, State, Task
-from orb.data_folders import share_database
 from orb.errors import Conflict
 from orb.ids import AppKey, ServiceKey
-from orb.lifecycle import Availability, NodeStatus
+from orb.lifecycle import NodeStatus
 from orb.spec import AppSpec, ServiceSpec
 
 
@@ -32,7 +30,6 @@ def check_successors(state: State, app: AppKey, spec: AppSpec) -> None:
     _check_global(state, app, spec)
     if app not in state.apps:
         return
-    _check_closed_nodes(state, app, spec)
     now = [state.services[ServiceKey(*app, name)] for name in state.services_of_app.get(app, ())]
     beside = {one.key.service: one.spec for one in now}
     stay = {*outgoing(state, app, state.apps[app].release + 1, spec)}
@@ -42,7 +39,6 @@ def check_successors(state: State, app: AppKey, spec: AppSpec) -> None:
         if old.key.service in stay:
             continue
         _check_kept(state, old, beside, spec)
-        _check_mode(state, old.spec, [one for one in spec.services if one.name not in beside])
         is_braked = state.brake_since is not None
         silent = next(_serving(state, old, NodeStatus.SUSPECT), None) if is_braked else None
         homes = _homes(state, old)
@@ -55,30 +51,6 @@ def check_successors(state: State, app: AppKey, spec: AppSpec) -> None:
                 raise _refusal(state, old, new, why)
         if homes and len(running()) < len(beside):
             _check_switched_on(places, old, running())
-
-
-def _check_closed_nodes(state: State, app: AppKey, spec: AppSpec) -> None:
-    """Raises Conflict if a renamed service runs with its folder on a node that takes no new one."""
-    wanted = by_name(spec)
-    for one in renamed_folders.found(state, app, spec):
-        node = state.nodes[one.node]
-        runs = any(task.wanted and task.node == one.node for task in state.tasks_in(one.old))
-        if runs and node.availability is not Availability.ACTIVE and not is_off(wanted[one.new]):
-            why = f"{one.path} is on {one.node}, which takes no new services"
-            old, first = state.services[one.old.owner], f"`orbctl uncordon {one.node}` first; "
-            raise _refusal(state, old, wanted[one.new], why, first)
-
-
-def _check_mode(state: State, old: ServiceSpec, added: Iterable[ServiceSpec]) -> None:
-    """Raises Conflict if a renamed database with a bound folder becomes or stops being global. Its
-    node would be unknown, now or in a rollback."""
-    for new in added if len(state.nodes) > 1 and not old.is_job else ():
-        if new.is_global != old.is_global and not new.is_job and share_database(old.task, new.task):
-            raise Conflict(
-                f"{new.name} takes over the folder of {old.name} with another `mode`: the database "
-                "could start on a node without its data, also in a rollback",
-                remedy="make two releases: first rename it; when that is done, change its `mode`",
-            )
 
 
 def _check_kept(

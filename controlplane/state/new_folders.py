@@ -7,7 +7,8 @@ from controlplane.state import bound_paths, diffs, left_folders, renamed_folders
 from controlplane.state.left_data import copies_of_app
 from controlplane.state.suitability import Suitability
 from controlplane.state.tables import Replica, State
-from orb.data_folders import database_folders, database_volumes, written_folders
+from orb.colocation import joined_by
+from orb.data_folders import database_folders, database_volumes
 from orb.host_paths import is_a_file, is_everywhere
 from orb.ids import AppKey, NodeName, ReplicaKey, ServiceKey
 from orb.same_storage import respelled
@@ -119,20 +120,28 @@ def of_renamed(state: State, app: AppKey, spec: AppSpec) -> Iterator[str]:
     names, wanted = state.services_of_app.get(app, ()), diffs.by_name(spec)
     added = [one for one in spec.services if one.name not in names and not one.is_global]
     nodes = Suitability(state.nodes)
-    led = {(one.old, one.new) for one in renamed_folders.found(state, app, spec)}
+    passed = renamed_folders.found(state, app, spec)
+    led = {(one.old, one.new) for one in passed if state.nodes[one.node].schedulable}
     for name in (each for each in names if added and each not in wanted):
         old = state.services[ServiceKey(*app, name)].spec
-        replicas = state.replicas_in(ServiceKey(*app, name))[: old.replicas]
+        replicas = state.replicas_in(ServiceKey(*app, name))[: max(1, old.replicas)]
         tied = [one for one in replicas if one.local_paths and one.bound in state.nodes]
         paths = {path for one in tied for path in bound_paths.own_paths(state, one, old.task)}
         for new in added if paths else ():
             shared = paths.intersection(one.source for one in new.task.container.mounts)
-            if all((one.key, new.name) in led for one in tied):
-                shared -= written_folders(new.task)
+            if all((one.key, new.name) in led for one in tied) and _is_sure(old, new, spec):
+                shared -= database_folders(new.task)
             if shared and not _is_led(tied, old, new, nodes):
                 yield _another_copy(new, shared, {one.key: one.bound for one in tied})
     if not names:
         yield from _of_deleted(state, app, spec, nodes)
+
+
+def _is_sure(old: ServiceSpec, new: ServiceSpec, spec: AppSpec) -> bool:
+    """Whether each replica of a renamed service has a predecessor, and no other service decides
+    about its node. Even then, only a database refuses to start on another one."""
+    is_joined = any(new.name in joined_by(one.task.container) for one in spec.services)
+    return 0 < new.replicas <= max(1, old.replicas) and not (is_joined or new.autoscale)
 
 
 def _of_deleted(state: State, app: AppKey, spec: AppSpec, nodes: Suitability) -> Iterator[str]:

@@ -92,8 +92,14 @@ def test_a_rename_with_another_mount_is_refused_until_it_is_split(old, new):
     for mount in (old, new):
         check_respelled_data(toy.state, SHOP, an_app_spec(redis(mount, "store")))
         release(toy, redis(mount, "store"))
-    with pytest.raises(Conflict, match=f"db takes over {place_of(old)} from store, but as "):
+    with pytest.raises(Conflict, match=f"db takes over {place_of(old)} from store, but ") as no:
         asyncio.run(check_undo(toy.state, UndoRelease(app=SHOP, to=1)))
+    assert no.value.remedy.startswith("go back in steps: name a later release first")
+    for number in (2, 1):
+        asyncio.run(check_undo(toy.state, UndoRelease(app=SHOP, to=number)))
+        toy.do(UndoRelease(app=SHOP, to=number))
+        toy.run(40, 1_000)
+    assert toy.where("db/1") == ["n3"] or old in SHARED
 
 
 def test_the_refusal_says_what_helps():

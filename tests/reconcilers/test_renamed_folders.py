@@ -4,24 +4,26 @@ from dataclasses import replace
 
 import pytest
 
-from controlplane.api.successors import check_successors
-from controlplane.state.commands import ApplyApp, UndoRelease
+from controlplane.api.renamed_folders import check_closed_nodes, check_modes
+from controlplane.state.commands import UndoRelease
 from controlplane.state.sole_writers import database_node
 from orb.errors import Conflict
 from orb.lifecycle import Availability
 from orb.spec import Mode, Placement, UpdateConfig, UpdateOrder
 from tests.api.test_respelled_data import BIND, on_last_node, redis, release
-from tests.factories import a_service_spec, a_volume, an_app_spec
+from tests.factories import a_service_spec, a_volume, an_app_spec, joining
 from tests.reconcilers.rejoin_histories import SHOP
 from tests.reconcilers.settling import failed
 
 STOP_FIRST = UpdateConfig(order=UpdateOrder.STOP_FIRST)
 
 
-@pytest.mark.parametrize("kind", [{}, {"image": "wiki:1", "update": STOP_FIRST}])
-def test_it_keeps_its_node(kind):
-    toy = on_last_node(redis(BIND, **kind))
-    assert (release(toy, redis(BIND, "store", **kind)), toy.where("store/1")) == ([], ["n3"])
+@pytest.mark.parametrize(("image", "warnings"), [("redis:8", 0), ("wiki:1", 1)])
+def test_it_keeps_its_node(image, warnings):
+    """Only a database would refuse another node, so any other service gets the warning too."""
+    old, new = (redis(BIND, name, image, update=STOP_FIRST) for name in ("db", "store"))
+    toy = on_last_node(old)
+    assert (len(release(toy, new)), toy.where("store/1")) == (warnings, ["n3"])
 
 
 def test_it_keeps_it_in_the_rollback():
@@ -70,12 +72,33 @@ def test_it_is_refused_while_its_node_is_cordoned():
     toy = on_last_node(redis(BIND))
     toy.set_availability("n3", Availability.CORDONED)
     with pytest.raises(Conflict) as caught:
-        check_successors(toy.state, SHOP, an_app_spec(redis(BIND, "store")))
-    assert caught.value.message == (
-        "db would stop, and store, which takes over from it, could not start: /srv/db is on n3, "
-        "which takes no new services"
+        check_closed_nodes(toy.state, SHOP, an_app_spec(redis(BIND, "store")))
+    assert (caught.value.message, caught.value.remedy) == (
+        "store takes over /srv/db from db, but n3 has that folder and takes no new services",
+        "first run `orbctl uncordon n3`",
     )
-    assert caught.value.remedy.startswith("`orbctl uncordon n3` first; ")
+
+
+def test_a_volume_takes_it_to_a_cordoned_node():
+    mounts = (BIND, a_volume("logs", "/logs"))
+    db = a_service_spec("db", replicas=1, image="redis:8", mounts=mounts)
+    toy = on_last_node(db)
+    toy.set_availability("n3", Availability.CORDONED)
+    check_closed_nodes(toy.state, SHOP, an_app_spec(replace(db, name="store")))
+    assert (release(toy, replace(db, name="store")), toy.where("store/1")) == ([], ["n3"])
+
+
+@pytest.mark.parametrize(
+    "services",
+    [
+        [redis(BIND, "store", replicas=0)],
+        [redis(BIND, "store", replicas=2)],
+        [joining("side", "store", replicas=1), redis(BIND, "store")],
+    ],
+)
+def test_the_warning_stays_if_its_node_is_not_sure(services):
+    warnings = release(on_last_node(redis(BIND)), *services)
+    assert any("store may start with another copy of /srv/db" in one for one in warnings)
 
 
 @pytest.mark.parametrize(
@@ -99,13 +122,6 @@ def test_the_warning_stays_if_it_gets_other_data_too(more):
     assert any("store may start with another copy of /srv/db" in one for one in warnings)
 
 
-def test_one_that_starts_first_only_gets_a_warning():
-    toy = on_last_node(redis(BIND, image="wiki:1", update=STOP_FIRST))
-    toy.do(ApplyApp(environment="default", spec=an_app_spec(redis(BIND, image="wiki:1"))))
-    (warning,) = release(toy, redis(BIND, "store", "wiki:1"))
-    assert "store may start with another copy of /srv/db" in warning
-
-
 @pytest.mark.parametrize("modes", [(Mode.REPLICATED, Mode.GLOBAL), (Mode.GLOBAL, Mode.REPLICATED)])
 def test_another_mode_needs_a_release_of_its_own(modes):
     def database(name, mode):
@@ -114,8 +130,17 @@ def test_another_mode_needs_a_release_of_its_own(modes):
 
     toy = on_last_node(database("db", modes[0]))
     with pytest.raises(Conflict, match="store takes over the folder of db with another `mode`"):
-        check_successors(toy.state, SHOP, an_app_spec(database("store", modes[1])))
+        check_modes(toy.state, SHOP, an_app_spec(database("store", modes[1])))
     for mode in modes:
-        check_successors(toy.state, SHOP, an_app_spec(database("store", mode)))
+        check_modes(toy.state, SHOP, an_app_spec(database("store", mode)))
         release(toy, database("store", mode))
     assert toy.where("store/1") == ["n3"]
+
+
+def test_one_that_was_stopped_gets_the_warning_too():
+    old, new = (redis(BIND, name, "wiki:1", update=STOP_FIRST) for name in ("db", "store"))
+    toy = on_last_node(old)
+    release(toy, replace(old, replicas=0))
+    toy.set_availability("n3", Availability.CORDONED)
+    (warning,) = release(toy, new)
+    assert "store may start with another copy of /srv/db than db had (db/1 on n3)" in warning
