@@ -15,7 +15,9 @@ from controlplane.api.called_names import (
     texts_of,
 )
 from controlplane.api.nodes import full_name, listed
+from controlplane.routing.derive import networks_in
 from controlplane.state import diffs, releases
+from controlplane.state.former_revisions import is_off
 from controlplane.state.tables import State
 from orb.ids import AppKey, ServiceKey
 from orb.mentions import plain
@@ -37,8 +39,8 @@ def spec_now(state: State, app: AppKey) -> AppSpec:
 
 def notes_on_lost_names(state: State, app: AppKey, old: AppSpec, new: AppSpec) -> tuple[str, ...]:
     """The warnings for a change of *app* from *old* to *new*; other apps are as in the *state*."""
-    found = (*_of_names(state, app, old, new), *_of_certificates(state, app, old, new))
-    return found[:WARNINGS_MAX]
+    names = (*_of_names(state, app, old, new), *_of_old_tasks(app, old, new))
+    return (*names, *_of_certificates(state, app, old, new))[:WARNINGS_MAX]
 
 
 def _of_names(state: State, app: AppKey, old: AppSpec, new: AppSpec) -> Iterator[str]:
@@ -56,6 +58,33 @@ def _of_names(state: State, app: AppKey, old: AppSpec, new: AppSpec) -> Iterator
             callers.setdefault((name, effect), []).append(shown)
     for (name, effect), names in sorted(callers.items()):
         yield f"warning: calls of {listed(sorted(names))} to {name} {effect}"
+
+
+def _of_old_tasks(app: AppKey, old: AppSpec, new: AppSpec) -> Iterator[str]:
+    """The networks of a release apply to old tasks at once, but a removed service keeps its own.
+    `_of_names` has the calls that the new version makes too."""
+    wanted = diffs.by_name(new)
+    both = [(one, wanted.get(one.name, one)) for one in old.services]
+    if all(networks_in(was) == networks_in(now) for was, now in both):
+        return
+    removed = (one for one in old.services if one.name not in wanted)
+    before = Directory({app: old})
+    during = Directory({app: AppSpec(name=new.name, services=(*new.services, *removed))})
+    for was, now in (pair for pair in both if not (is_off(pair[0]) or pair[0].is_job)):
+        ending = _called(was) - (_called(now) if was.name in wanted else set())
+        had = (one for one in sorted(ending) if before.reached(app, was, one))
+        if lost := [x for x in had if during.holders(app, x) and not during.reached(app, now, x)]:
+            yield (
+                f"warning: calls of the old tasks of {was.name} to {listed(lost)} fail until the "
+                "release has replaced them. To avoid that, add a network in one release, and "
+                "remove the former one in the next"
+            )
+
+
+def _called(service: ServiceSpec) -> set[str]:
+    """Its hosts, and the servers that it depends on."""
+    needs = (one.service for one in service.depends_on if one.condition is not Condition.COMPLETED)
+    return {*hosts_of(service), *map(plain, needs)}
 
 
 def _effect(
@@ -100,8 +129,7 @@ def _own_calls(app: AppKey, old: AppSpec, new: AppSpec) -> Iterator[_Call]:
     renamed one, so it counts as having been there."""
     before = diffs.by_name(old)
     for one in new.services if before else ():
-        needs = (x.service for x in one.depends_on if x.condition is not Condition.COMPLETED)
-        for name in {*hosts_of(one), *map(plain, needs if one.name in before else ())}:
+        for name in _called(one) if one.name in before else hosts_of(one):
             yield app, before.get(one.name, one), one, name
 
 

@@ -187,3 +187,33 @@ def test_these_names_also_follow_it_for_another_app_on_a_shared_network(name):
     assert beside_blog(blog, [on_lan("cache", container_name=name)], [on_lan("cache")]) == ()
     said = (f"warning: calls of blog.web to {name} {NO_NAME}",)
     assert beside_blog(blog, [on_lan("cache")], [on_lan("kv")]) == said
+
+
+OLD_TASKS = (
+    "warning: calls of the old tasks of web to cache fail until the release has replaced them. To "
+    "avoid that, add a network in one release, and remove the former one in the next"
+)
+CALLS_KV = {"environment": {"URL": "redis://kv"}}
+
+
+@pytest.mark.parametrize(
+    "renamed",
+    [
+        {"web": CALLS_KV, "kv": {}},
+        {"site": CALLS, "cache": {}},
+    ],
+)
+def test_a_rename_with_another_network_cuts_off_old_tasks_unless_it_is_split(renamed):
+    before = [service("web", **CALLS), service("cache")]
+    moved, on_both = (
+        [service(name, networks=networks, **more) for name, more in renamed.items()]
+        for networks in (("back",), ("back", "default"))
+    )
+    assert notes(before, moved) == (OLD_TASKS,)
+    assert (notes(before, on_both), notes(on_both, moved)) == ((), ())
+
+
+def test_services_that_move_together_stay_in_reach():
+    before = [service("web", **CALLS), service("cache")]
+    after = [service("web", networks=("back",)), service("cache", networks=("back",))]
+    assert notes(before, after) == ()
