@@ -73,7 +73,9 @@ def is_in_memory(mount: Mount) -> bool:
 
 def _stands_for(old: Mount, new: Mount) -> bool:
     is_used_alike = (old.subpath, old.read_only) == (new.subpath, new.read_only)
-    return old.source != new.source and is_used_alike and is_same_storage(old, new)
+    has_place = bool(place_of(old)) and place_of(old) == place_of(new)
+    is_new = old.source != new.source or (has_place and old.own_name != new.own_name)
+    return is_new and is_used_alike and is_same_storage(old, new)
 
 
 def _known_as(mount: Mount) -> tuple[str, str]:

@@ -12,6 +12,7 @@ from controlplane.state.former_revisions import is_off
 from controlplane.state.tables import Release, State
 from controlplane.state.upgraded_databases import database_files, has_same_image, replaced_volumes
 from orb.data_folders import database_mounts, exchanged_storage
+from orb.same_storage import with_former_spelling
 from orb.spec import AppSpec, ServiceSpec, TaskSpec
 
 
@@ -44,6 +45,7 @@ def _stops(version: ServiceSpec | None) -> bool:
 
 def _moves(now: TaskSpec, then: TaskSpec) -> bool:
     """Also between a declared volume and that of the image."""
+    then = with_former_spelling(now, then)
     is_other = exchanged_storage(now, then) or replaced_volumes(now, then)
     return bool(is_other) or _places(now) != _places(then)
 

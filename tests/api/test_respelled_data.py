@@ -8,6 +8,7 @@ import pytest
 
 from controlplane.api.checks import check_undo
 from controlplane.api.respelled_data import check_respelled_data
+from controlplane.api.undone_databases import risks_of_undo
 from controlplane.state.commands import ApplyApp, UndoRelease
 from orb.errors import Conflict
 from orb.lifecycle import Availability
@@ -68,6 +69,14 @@ def test_it_stays_there_in_a_rollback_too(old, new):
     toy.behaviour = lambda task: failed(task) if task.revision == 2 else None
     release(toy, redis(new))
     assert (toy.release()[0], {task.node for task in toy.state.tasks.values()}) == (3, {"n3"})
+
+
+@pytest.mark.parametrize(("old", "new"), PAIRS)
+def test_an_undo_does_not_speak_of_former_storage(old, new):
+    toy = on_last_node(redis(old))
+    release(toy, redis(new))
+    first, second = toy.state.releases[SHOP].values()
+    assert [*risks_of_undo(toy.state, second, first.spec)] == []
 
 
 def test_a_service_that_shares_the_new_volume_follows_the_database():
