@@ -143,6 +143,14 @@ def test_the_second_release_waits_until_the_rename_is_done(old, new):
     assert caught.value.remedy == "wait until the release that has replaced db is done"
 
 
+def test_a_service_that_an_unfinished_release_has_removed_counts_too():
+    toy = on_last_node(redis(LOCAL[1]))
+    toy.apply_app(redis(LOCAL[1], "tool", "app:1", mode=Mode.REPLICATED_JOB))
+    with pytest.raises(Conflict, match="store takes over /srv/db from db") as caught:
+        check_respelled_data(toy.state, SHOP, an_app_spec(redis(BIND, "store")))
+    assert caught.value.remedy.startswith("make two releases: first give store the volume a")
+
+
 def test_a_service_without_replicas_counts_only_with_a_folder():
     toy = on_last_node(redis(SHARED[0], replicas=0))
     check_respelled_data(toy.state, SHOP, an_app_spec(redis(SHARED[1], "store")))

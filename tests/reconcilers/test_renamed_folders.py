@@ -4,14 +4,16 @@ from dataclasses import replace
 
 import pytest
 
+from controlplane.api.checks import check_declared
 from controlplane.api.renamed_folders import check_closed_nodes, check_modes
-from controlplane.state.commands import UndoRelease
+from controlplane.state.commands import ApplyApp, UndoRelease
 from controlplane.state.sole_writers import database_node
 from orb.errors import Conflict
 from orb.lifecycle import Availability
 from orb.spec import Mode, Placement, UpdateConfig, UpdateOrder
-from tests.api.test_respelled_data import BIND, on_last_node, redis, release
-from tests.factories import a_service_spec, a_volume, an_app_spec, joining
+from orb.v1 import control_pb2 as pb
+from tests.api.test_respelled_data import BIND, LOCAL, on_last_node, redis, release
+from tests.factories import NOW, a_service_spec, a_volume, an_app_spec, joining
 from tests.reconcilers.rejoin_histories import SHOP
 from tests.reconcilers.settling import failed
 
@@ -144,3 +146,29 @@ def test_one_that_was_stopped_gets_the_warning_too():
     toy.set_availability("n3", Availability.CORDONED)
     (warning,) = release(toy, new)
     assert "store may start with another copy of /srv/db than db had (db/1 on n3)" in warning
+
+
+@pytest.mark.parametrize(
+    ("new", "why"),
+    [
+        (redis(BIND, "store"), "takes no new services"),
+        (redis(BIND, "store", mode=Mode.GLOBAL), "with another `mode`"),
+        (redis(LOCAL[1], "store"), "instead of a bind"),
+    ],
+)
+async def test_an_apply_makes_each_of_these_checks(new, why):
+    toy = on_last_node(redis(BIND))
+    toy.set_availability("n3", Availability.CORDONED)
+    command = ApplyApp(environment="default", spec=an_app_spec(new))
+    with pytest.raises(Conflict, match=why):
+        await check_declared(toy.state, command, pb.ApplyRequest(), NOW)
+
+
+@pytest.mark.parametrize("new", [redis(BIND, "store"), redis(LOCAL[1])])
+def test_no_node_is_recorded_while_a_server_is_older(new):
+    """That server would not store it, and the states would differ."""
+    toy = on_last_node(redis(BIND))
+    toy.state.rules = 2
+    toy.apply_app(new)
+    records = [one for node in toy.state.nodes.values() for one in node.left]
+    assert (records, [one.home for one in toy.state.replicas.values() if one.home]) == ([], [])
