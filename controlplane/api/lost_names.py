@@ -21,6 +21,7 @@ from controlplane.state.former_revisions import is_off
 from controlplane.state.tables import State
 from orb.ids import AppKey, ServiceKey
 from orb.mentions import plain
+from orb.second_writers import with_replicas
 from orb.spec import AppSpec, Condition, ServiceSpec
 from orb.traffic import TLS_AUTO, TLS_OFF
 
@@ -68,7 +69,7 @@ def _of_old_tasks(app: AppKey, old: AppSpec, new: AppSpec) -> Iterator[str]:
     if all(networks_in(was) == networks_in(now) for was, now in both):
         return
     removed = (one for one in old.services if one.name not in wanted)
-    before = Directory({app: old})
+    before = Directory({app: with_replicas(old)})
     during = Directory({app: AppSpec(name=new.name, services=(*new.services, *removed))})
     for was, now in (pair for pair in both if not (is_off(pair[0]) or pair[0].is_job)):
         ending = _called(was) - (_called(now) if was.name in wanted else set())

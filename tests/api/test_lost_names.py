@@ -217,3 +217,8 @@ def test_services_that_move_together_stay_in_reach():
     before = [service("web", **CALLS), service("cache")]
     after = [service("web", networks=("back",)), service("cache", networks=("back",))]
     assert notes(before, after) == ()
+
+
+def test_old_tasks_do_not_lose_a_service_without_replicas():
+    off = replace(service("cache"), replicas=0)
+    assert notes([service("web", **CALLS), off], [service("web", networks=("back",)), off]) == ()
