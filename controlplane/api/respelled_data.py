@@ -10,6 +10,7 @@ from typing import NamedTuple
 from controlplane.state import homes, same_folders
 from controlplane.state.diffs import by_name
 from controlplane.state.former_revisions import is_off
+from controlplane.state.suitability import Suitability
 from controlplane.state.tables import State
 from orb.data_folders import runs_alone
 from orb.errors import Conflict
@@ -26,6 +27,7 @@ def check_respelled_data(state: State, app: AppKey, spec: AppSpec) -> None:
     release is done, the services that it has removed may still run, or return in a rollback."""
     names = state.services_of_app.get(app, ())
     now = {name: state.services[ServiceKey(*app, name)].spec for name in names}
+    _check_older_servers(state, now, spec)
     _check_common_volumes(state, app, spec)
     for one in _handovers(now, spec):
         raise Conflict(one.why, remedy=one.two_releases)
@@ -35,6 +37,21 @@ def check_respelled_data(state: State, app: AppKey, spec: AppSpec) -> None:
             if has is None or any(new == one.gets for _, new in respelled(has.task, one.task)):
                 remedy = f"wait until the release that has replaced {one.old} is done"
                 raise Conflict(one.why, remedy=remedy if has else one.two_releases)
+
+
+def _check_older_servers(state: State, now: Mapping[str, ServiceSpec], spec: AppSpec) -> None:
+    """Raises Conflict if the cluster cannot yet keep such a service on its node."""
+    for new in spec.services if state.rules < same_folders.SAME_FOLDERS_RULES else ():
+        old = now.get(new.name)
+        if old is None or new.is_global or not _needs_it_alone(old):
+            continue
+        places = {place_of(had) for had, _ in respelled(old.task, new.task)} & _places_on_nodes(old)
+        if places and Suitability(state.nodes).count(new.task.placement, 2) > 1:
+            raise Conflict(
+                f"{new.name} mounts {min(places)} in another way, and could start on a node "
+                "without the data while a server has an older version",
+                remedy="upgrade all servers first, or name its node in `placement`",
+            )
 
 
 def _check_common_volumes(state: State, app: AppKey, spec: AppSpec) -> None:

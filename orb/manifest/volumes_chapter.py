@@ -282,7 +282,7 @@ VOLUMES: Final = (
     "volume another key: the replica stays on its node, unless new constraints exclude that. It",
     "is refused until a rename of the service is done, and if services with data on different",
     "nodes would share a volume. After `down`, name the node in `placement`, because the folder",
-    "then counts as new.",
+    "then counts as new. That is also needed until all servers are upgraded.",
     "",
     "Orb learns the volumes of an image when it first runs. If a service returns to an image",
     "with a `VOLUME` after versions without one, it finds the former data with that same image.",

@@ -151,6 +151,19 @@ def test_a_service_that_an_unfinished_release_has_removed_counts_too():
     assert caught.value.remedy.startswith("make two releases: first give store the volume a")
 
 
+@pytest.mark.parametrize(("old", "new"), PAIRS[:5])
+def test_while_a_server_is_older_the_manifest_must_name_the_node(old, new):
+    toy, spec = on_last_node(redis(old)), redis(new)
+    toy.state.rules = 2
+    with pytest.raises(Conflict, match="db mounts /srv/db in another way"):
+        check_respelled_data(toy.state, SHOP, an_app_spec(spec))
+    placement = Placement(constraints=("node.name == n3",))
+    pinned = replace(spec, task=replace(spec.task, placement=placement))
+    check_respelled_data(toy.state, SHOP, an_app_spec(pinned))
+    release(toy, pinned)
+    assert toy.living() == ["db/1@n3 r2 RUNNING"]
+
+
 def test_a_service_without_replicas_counts_only_with_a_folder():
     toy = on_last_node(redis(SHARED[0], replicas=0))
     check_respelled_data(toy.state, SHOP, an_app_spec(redis(SHARED[1], "store")))
