@@ -1,5 +1,6 @@
 """Whether two mounts lead to the same data, although the manifest writes them differently."""
 
+import re
 from collections.abc import Iterator
 from dataclasses import replace
 from posixpath import normpath
@@ -7,6 +8,8 @@ from typing import Final
 
 from orb.spec import Mount, MountKind, TaskSpec, VolumeSpec
 
+_PASSWORD: Final = re.compile(r"(//[^/:@]*+):[^/]*@")
+"""In a `device` that is a URL; the user before it stays."""
 _NFS: Final = frozenset({"nfs", "nfs4"})
 _SMB: Final = frozenset({"cifs", "smb3", "smbfs"})
 _PARTS: Final = ("addr=", "fs=", "mds_namespace=", "subvol=", "subvolid=")
@@ -21,9 +24,10 @@ def place_of(mount: Mount) -> str:
 
 
 def place_of_volume(volume: VolumeSpec) -> str:
-    """The same for a volume. Messages show it, so it has no option that may be a password."""
+    """The same for a volume. Messages show it, so it has no password."""
     options = volume.driver_opts
     device, kind = options.get("device", ""), options.get("type", "").lower()
+    device = _PASSWORD.sub(r"\1@", device)
     flags = options.get("o", "").split(",")
     address = next((one.removeprefix("addr=") for one in flags if one.startswith("addr=")), "")
     if device in {"", "none", kind} or kind == "tmpfs":

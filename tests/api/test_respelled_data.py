@@ -246,6 +246,7 @@ def test_a_partial_apply_sees_the_second_writer(old, new):
         ({"type": "ext4", "o": "noatime", "device": "/dev/sdb"}, "/dev/sdb"),
         ({"type": "btrfs", "o": "ssd,subvol=db", "device": "/dev/sdb"}, "/dev/sdb subvol=db"),
         ({"type": "ceph", "o": "name=a,secret=b", "device": "files:/db"}, "files:/db"),
+        ({"type": "davfs", "device": "https://a:b@files/db"}, "https://a@files/db"),
         ({"type": "9p", "o": "trans=virtio", "device": "files"}, "files"),
         ({"type": "overlay", "o": "lowerdir=/a", "device": "overlay"}, ""),
         ({"type": "tmpfs", "device": "tmpfs"}, ""),
